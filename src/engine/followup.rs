@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::preflight::PreflightRunner;
 use super::usage::QueryProgress;
 use crate::cluster::resources::keda;
-use crate::core::analysis::selector::SelectorScope;
+use crate::core::analysis::series::selector::SelectorScope;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
 use crate::core::model::pod::PodView;

@@ -13,11 +13,11 @@ use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
 use crate::cluster::resources::namespaces;
-use crate::core::analysis::coverage::{Coverage, Detected};
-use crate::core::analysis::metric_names::MetricSet;
-use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::series::metric_names::MetricSet;
+use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::source::coverage::{Coverage, Detected};
 use crate::core::analysis::usage::{Figure, Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
 use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};

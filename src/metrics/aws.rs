@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use super::error::MetricsErrorKind;
 use super::token_command::output_of;
-use crate::core::analysis::sigv4::SigningScope;
+use crate::core::analysis::source::sigv4::SigningScope;
 use crate::core::base::time::{after, elapsed};
 
 /// Keys that do not say when they expire may still be rotated.

@@ -11,7 +11,7 @@ use super::queue::QueryQueue;
 use super::service::InClusterTransport;
 use super::validate_address;
 use crate::cluster::client::connection::Connection;
-use crate::core::analysis::metric_names::MetricSet;
+use crate::core::analysis::series::metric_names::MetricSet;
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
 
 /// Hands out clients that share what they can, across all runs and contexts.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{Metrics, MetricsError};
-use crate::core::analysis::coverage::{Coverage, Detected};
-use crate::core::analysis::metric_names::{CPU, MEMORY, MetricSet};
-use crate::core::analysis::selector::{SeriesSelector, extra_matchers, label};
+use crate::core::analysis::series::metric_names::{CPU, MEMORY, MetricSet};
+use crate::core::analysis::series::selector::{SeriesSelector, extra_matchers, label};
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::source::coverage::{Coverage, Detected};
 
 /// Where to look for series.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -19,9 +19,9 @@ use super::detect::current_set;
 use super::{Metrics as _, PrometheusClients};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceInfo;
-use crate::core::analysis::metric_names::{CPU, MEMORY};
-use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
+use crate::core::analysis::series::metric_names::{CPU, MEMORY};
+use crate::core::analysis::series::selector::SeriesSelector;
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
 
 /// Bounds the queries in a cluster with a Prometheus per namespace.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use regex::{Captures, Regex};
 
-use crate::core::analysis::secrets::REDACTED;
-use crate::core::analysis::store_message::StoreProblem;
+use crate::core::analysis::source::secrets::REDACTED;
+use crate::core::analysis::source::store_message::StoreProblem;
 
 /// Fewer characters of a secret would match unrelated text.
 const MIN_SECRET_START: usize = 8;

@@ -11,7 +11,7 @@ use serde::de::Error as _;
 use serde_json::value::RawValue;
 
 use super::parse::{Body, TOO_LARGE, into_text};
-use crate::core::analysis::metric_names::Naming;
+use crate::core::analysis::series::metric_names::Naming;
 use crate::core::analysis::series::{HistorySeries, Labels, QueryResult, Sample};
 
 /// After decompression. An hour of raw samples for 10,000 containers has half of this.

@@ -22,8 +22,8 @@ use super::prometheus::{Method, QueryRequest, Transport};
 use super::queue::MAX_IN_FLIGHT;
 use super::response::QueryResponse;
 use super::{tls, token_command};
-use crate::core::analysis::sigv4::{FLAG, SigningScope};
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::source::sigv4::{FLAG, SigningScope};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

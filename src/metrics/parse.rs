@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use crate::core::analysis::metric_names::Naming;
+use crate::core::analysis::series::metric_names::Naming;
 use crate::core::analysis::series::{HistorySeries, Labels, Point, QueryResult, Series, SeriesSummary};
 
 /// Limit on the series in one response. 5,000 pods with two containers and three metrics have 30,000.

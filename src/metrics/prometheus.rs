@@ -17,7 +17,7 @@ use super::error::{MetricsError, MetricsErrorKind, redact};
 use super::parse::Body;
 use super::queue::QueryQueue;
 use super::response::{Keep, QueryResponse, read_error, read_success};
-use crate::core::analysis::metric_names::Naming;
+use crate::core::analysis::series::metric_names::Naming;
 use crate::core::analysis::series::{Evaluation, HistoryQuery, HistoryResult, QueryResult};
 use crate::core::base::time::elapsed;
 

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::error::{MetricsErrorKind, without_query};
 use super::history;
 use super::parse::{self, Body};
-use crate::core::analysis::metric_names::Naming;
+use crate::core::analysis::series::metric_names::Naming;
 use crate::core::base::time::elapsed;
 
 /// Thanos sends the informational notes of `PromQL` as warnings, although nothing is missing from the result.

@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::global::choice;
 use super::prometheus::PrometheusFlags;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::policy::{
     Aggregation, AnalysisPatch, ControlMode, EvaluatorSpec, OnInconclusive, PromqlCheck,
 };

@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::status::report::Prices;
 
 #[derive(Args, Clone, Debug, Default)]

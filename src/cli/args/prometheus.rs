@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, Args, Command, FromArgMatches as _};
 
 use super::global::choice;
 use crate::cli::environment;
-use crate::core::analysis::sigv4::SigV4;
+use crate::core::analysis::source::sigv4::SigV4;
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
 use crate::error::{CommandError, CommandResult};
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::workloads::{PAGE_SIZE, read_error};
 use crate::cluster::ClusterError;
 use crate::cluster::cache::list_watch::each_item;
-use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::operator_owner::OperatorOwner;
 

@@ -6,7 +6,7 @@ use kube::core::Request;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::discovery::server_version;
 use crate::cluster::json_api::send_json;
-use crate::core::analysis::provider::ClusterFacts;
+use crate::core::analysis::source::provider::ClusterFacts;
 
 /// How to connect to the provider's Prometheus. It only improves a message, so failed reads are ignored.
 pub(crate) async fn prometheus_hint(connection: &Connection) -> Option<String> {

@@ -6,7 +6,7 @@ use std::fmt;
 use clap::{Arg, Command};
 
 use crate::commands::help::suggestions::with_joined_values;
-use crate::core::analysis::secrets::REDACTED;
+use crate::core::analysis::source::secrets::REDACTED;
 use crate::core::base::url::without_credentials;
 use crate::render::term::text::shell_quote;
 

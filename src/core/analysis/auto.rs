@@ -6,8 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use super::coverage::Coverage;
-use super::decimal::Decimal;
 use super::evaluator::Evaluator;
 use super::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
@@ -15,6 +13,8 @@ use super::evaluators::{
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, Chosen, ControlMode, EvaluatorSpec};
 use crate::core::analysis::caveat::{CPU_CONTENTION, Gap, GapReason, GapSubject, OptionalCheck};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::source::coverage::Coverage;
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";

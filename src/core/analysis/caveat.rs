@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::metric_names::OOM_EVENTS;
+use crate::core::analysis::series::metric_names::OOM_EVENTS;
 
 /// The parts of a check that share a reason, such as `latency or errors`. Empty for the whole check.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

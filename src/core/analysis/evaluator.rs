@@ -16,17 +16,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::auto;
-use super::decimal::Decimal;
 use super::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, promql, restarts,
 };
-use super::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use super::sample::{PodSample, SampleState};
-use super::selector::SeriesSelector;
 use super::series::{Labels, QueryResult};
-use super::window::{SeriesIndex, Window};
 use crate::core::analysis::caveat::{GapReason, Remark};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 /// The registry of evaluators: name and constructor.
 const REGISTRY: &[(&str, EvaluatorConstructor)] = &[

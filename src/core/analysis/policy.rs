@@ -8,13 +8,13 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::auto;
-use super::decimal::{Decimal, DecimalError};
 use super::evaluator::NAMES;
 use super::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, promql, restarts,
 };
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
+use crate::core::analysis::measurement::decimal::{Decimal, DecimalError};
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::duration_text;
 

@@ -45,7 +45,7 @@ use self::refusals::{persist_error, plan_error, stale_template_error};
 use self::safety::{SafetyChecks, added_check, needs_startup_check};
 pub use self::start_decision::first_entries;
 use self::start_decision::{StartDecision, decide_start, denied_error};
-use super::analysis::gate::ServerTiming;
+use super::analysis::measurement::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
 use super::model::recommendation::Recommendation;
 use super::model::recommendation::revision::Revision;

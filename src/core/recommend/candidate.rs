@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{Margins, Options, SkipReason};
-use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, MemoryThreshold, UsageTarget};
 use crate::core::model::pod::qos::qos_class;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodView, QosClass};

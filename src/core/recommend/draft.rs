@@ -13,7 +13,7 @@ use super::{
     Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, Note, NoteKind, SkipReason, WorkloadRecommendation,
     autoscaler, saturation,
 };
-use crate::core::analysis::coverage::Coverage;
+use crate::core::analysis::source::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::pod::mesh::Mesh;
 use crate::core::model::pod::{ContainerTermination, ContainerView};

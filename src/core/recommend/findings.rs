@@ -11,7 +11,7 @@ use super::past_runs::HoldKind;
 use super::proposal::MIB;
 use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use super::{ContainerRecommendation, Note, NoteKind};
-use crate::core::analysis::metric_names::RSS;
+use crate::core::analysis::series::metric_names::RSS;
 use crate::core::analysis::usage::risks::{Risk, RiskKind, display_usage, is_notably_above};
 use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_covered, short_duration};
 use crate::core::model::pod::PodView;

@@ -7,7 +7,7 @@ use super::Rule;
 use super::candidate::Controller;
 use super::proposal::MIB;
 use super::tests::{Fixture, usage};
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::symptom::Symptom;

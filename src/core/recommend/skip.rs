@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::MIN_HISTORY;
-use crate::core::analysis::coverage::Coverage;
+use crate::core::analysis::source::coverage::Coverage;
 use crate::core::analysis::usage::short_duration;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::{InvalidAnnotation, Origin};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, UsageTarget, WorkloadUsage};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::resize::applied_resources;

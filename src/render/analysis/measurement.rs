@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crate::core::analysis::compare::Fails;
+use crate::core::analysis::measurement::unit::Unit;
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
-use crate::core::analysis::unit::Unit;
 use crate::core::analysis::verdict::Verdict;
+use crate::core::analysis::verdict::compare::Fails;
 use crate::render::term::text;
 
 /// Maximum pods listed individually in a log.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::measurement;
-use crate::core::analysis::compare::Fails;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::{Measurement, PodMeasurement};
+use crate::core::analysis::verdict::compare::Fails;
 use crate::core::record::journal::{RunStarted, StepRecord};
 use crate::render::term::text;
 
@@ -76,9 +76,9 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::core::analysis::expected::AnalysisGroup;
+    use crate::core::analysis::measurement::expected::AnalysisGroup;
+    use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
     use crate::core::analysis::measurement::{GroupStats, MeasurementOutcome};
-    use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
     use crate::core::analysis::verdict::Verdict;
     use crate::core::model::pod::PodUid;
 

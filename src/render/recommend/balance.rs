@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::rules::{name, next_step};
 use super::totals::RESOURCES;
 use super::{RecommendView, flags};
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::percentiles::Percentiles;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::recommend::{Candidate, Rule};
 use crate::core::testing::{self, parse_resources};

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 
 use super::figures::{evaluator_description, format_value};
 use super::wording::{Format, format_minute};
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::{GroupStats, Measurement};
 use crate::core::status::report::{EvaluatorMeasurements, RunReport};
 use crate::render::analysis::measurement;

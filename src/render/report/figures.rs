@@ -1,11 +1,11 @@
 //! Formats a report's amounts (cores, GiB, percent, money and evaluator values) and their labels. CPU is exact to the
 //! millicore; memory is rounded.
 
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{
     cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
 };
-use crate::core::analysis::unit::Unit;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::unit::Unit;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::status::report::{Prices, RequestsChange};

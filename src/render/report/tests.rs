@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::*;
-use crate::core::analysis::compare::Fails;
-use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::expected::AnalysisGroup;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::AnalysisGroup;
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::analysis::verdict::Verdict;
+use crate::core::analysis::verdict::compare::Fails;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::journal::Entry;

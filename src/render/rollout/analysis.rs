@@ -2,9 +2,9 @@
 
 use super::state_style;
 use super::view_model::RunViewModel;
-use crate::core::analysis::compare::Fails;
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
+use crate::core::analysis::verdict::compare::Fails;
 use crate::render::analysis::measurement;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;

@@ -2,7 +2,7 @@
 
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck, Remark};
 use crate::core::analysis::evaluators::cpu_starvation;
-use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY_STALLED};
+use crate::core::analysis::series::metric_names::{CPU_WAITING, MEMORY_STALLED};
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
 use crate::render::term::text;

@@ -10,12 +10,14 @@ use futures::future::BoxFuture;
 use futures::stream;
 use jiff::Timestamp;
 use kapr::core::analysis::evaluator::{BaselineAt, evaluators};
-use kapr::core::analysis::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
-use kapr::core::analysis::gate::ServerTiming;
+use kapr::core::analysis::measurement::expected::{
+    AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods,
+};
+use kapr::core::analysis::measurement::gate::ServerTiming;
 use kapr::core::analysis::measurement::{EvaluatorResults, Measurement, MeasurementOutcome};
 use kapr::core::analysis::policy::AnalysisPolicy;
-use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::series::QueryResult;
+use kapr::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::state::build_queries;
 use kapr::core::analysis::verdict::Verdict;
 use kapr::core::model::pod::PodUid;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use kapr::core::analysis::evaluator::evaluators;
 use kapr::core::analysis::policy::AnalysisPolicy;
-use kapr::core::analysis::selector::{SelectorScope, SeriesSelector};
+use kapr::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::metrics::{Metrics as _, MetricsError};

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::connection::Connection;
 use kapr::cluster::{KubeCluster, KubeLifecycle};
-use kapr::core::analysis::gate::ServerTiming;
+use kapr::core::analysis::measurement::gate::ServerTiming;
 use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::recommendation::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};

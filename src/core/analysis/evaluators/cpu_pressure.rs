@@ -6,15 +6,15 @@
 use super::MAX_IDLE_MILLICORES;
 use super::psi::{self, MIN_CONTENTION};
 use crate::core::analysis::caveat::Remark;
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
-use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
-use crate::core::analysis::metric_names::{CPU, CPU_WAITING};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState};
-use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::metric_names::{CPU, CPU_WAITING};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "cpu-pressure";
 

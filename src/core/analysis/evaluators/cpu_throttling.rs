@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use super::MAX_IDLE_MILLICORES;
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
-use crate::core::analysis::expected::{CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
-use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, THROTTLED_CFS_PERIODS};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{ContainerSeries, MIN_REFRESHES, SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
-use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::SeriesSummary;
-use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, SeriesIndex, Window};
+use crate::core::analysis::series::metric_names::{CFS_PERIODS, CPU, THROTTLED_CFS_PERIODS};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "cpu-throttling";
 

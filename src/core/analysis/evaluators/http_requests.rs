@@ -8,17 +8,17 @@
 use std::time::Duration;
 
 use crate::core::analysis::caveat::GapReason;
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
-use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
-use crate::core::analysis::histogram::Histogram;
+use crate::core::analysis::http::histogram::Histogram;
+use crate::core::analysis::http::traffic::Requests;
 use crate::core::analysis::http::{HttpSource, MIN_REQUESTS, Z_SCORE, to_float};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
-use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
-use crate::core::analysis::traffic::Requests;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const LATENCY: &str = "latency";
 pub(crate) const ERRORS: &str = "errors";

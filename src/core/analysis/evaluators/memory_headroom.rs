@@ -4,16 +4,16 @@
 //! evaluator also fails on OOM-killed child processes, and warns about usage above a new memory request.
 
 use crate::core::analysis::caveat::Remark;
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
-use crate::core::analysis::metric_names::{MEMORY, OOM_EVENTS};
-use crate::core::analysis::oom::OomCounter;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
-use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::series::metric_names::{MEMORY, OOM_EVENTS};
 use crate::core::analysis::series::round_to_u64;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::SeriesSelector;
+use crate::core::analysis::verdict::oom::OomCounter;
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";

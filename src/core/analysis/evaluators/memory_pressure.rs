@@ -4,15 +4,15 @@
 //! kill, and the working set stays small.
 
 use super::psi;
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
-use crate::core::analysis::expected::ExpectedPod;
-use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY_STALLED};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::ExpectedPod;
+use crate::core::analysis::measurement::sample::{PodSample, SampleState};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState};
-use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::QueryResult;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::metric_names::{CPU_WAITING, MEMORY_STALLED};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "memory-pressure";
 

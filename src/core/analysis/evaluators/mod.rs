@@ -10,10 +10,10 @@ pub(crate) mod promql;
 mod psi;
 pub(crate) mod restarts;
 
-use crate::core::analysis::expected::ExpectedPod;
-use crate::core::analysis::metric_names::{CPU, MEMORY};
+use crate::core::analysis::measurement::expected::ExpectedPod;
+use crate::core::analysis::measurement::window::SeriesIndex;
+use crate::core::analysis::series::metric_names::{CPU, MEMORY};
 use crate::core::analysis::series::round_to_u64;
-use crate::core::analysis::window::SeriesIndex;
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::Amounts;
 use crate::core::model::resources::quantity::{Bytes, Millicores};

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::ExpectedPod;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::ExpectedPod;
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
-use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "promql";
 

@@ -1,11 +1,11 @@
 //! Pressure stall information (PSI). On a node without it, the kubelet of Kubernetes 1.34 exports zeros.
 
-use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::expected::{ExpectedContainer, ExpectedPod};
-use crate::core::analysis::metric_names::CPU_WAITING;
-use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{ExpectedContainer, ExpectedPod};
+use crate::core::analysis::measurement::sample::{SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{ContainerSeries, SeriesIndex, Window};
+use crate::core::analysis::series::metric_names::CPU_WAITING;
 use crate::core::analysis::series::{QueryResult, SeriesSummary};
-use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
 
 /// Below this share of waiting, a container does not compete for CPU. Workers waited 0.03 to 0.06 of the time on a quiet
 /// node, and 0.22 or more beside a busy neighbor.

@@ -1,12 +1,12 @@
 //! `restarts`: container restarts that resizes do not account for. Reads pod status and sends no query.
 
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::ExpectedPod;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::ExpectedPod;
+use crate::core::analysis::measurement::sample::{PodSample, SampleValue};
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleValue};
-use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "restarts";
 

@@ -4,9 +4,9 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::analysis::http::HttpSource;
-use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::http::traffic;
+use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
-use crate::core::analysis::traffic;
 use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 
 const COUNTER: &str = "http_request_duration_seconds_count";

@@ -3,9 +3,9 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::evaluator_state::EvaluatorResult;
 use crate::core::analysis::policy::Aggregation;
 use crate::core::analysis::state::AnalysisState;
+use crate::core::analysis::state::evaluator_state::EvaluatorResult;
 use crate::core::analysis::verdict::Verdict;
 use crate::core::testing::containers;
 

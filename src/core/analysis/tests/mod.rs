@@ -16,17 +16,19 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::compare::{Comparison, ComparisonSamples};
-use super::decimal::Decimal;
 use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, evaluators, read_samples};
-use super::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
-use super::gate::ServerTiming;
 use super::measurement::{EvaluatorResults, Measurement};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
-use super::sample::{PodSample, SampleState, SampleValue};
 use super::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use super::verdict::{AggregationRule, Verdict, judge};
-use super::window::Window;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{
+    AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods,
+};
+use crate::core::analysis::measurement::gate::ServerTiming;
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::Window;
+use crate::core::analysis::verdict::compare::{Comparison, ComparisonSamples};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 

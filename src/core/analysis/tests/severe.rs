@@ -3,8 +3,8 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::evaluator_state::EvaluatorResult;
 use crate::core::analysis::state::AnalysisState;
+use crate::core::analysis::state::evaluator_state::EvaluatorResult;
 
 /// Measures a single replica that is throttled in this many of 1000 periods.
 fn measure_alone(pod: ExpectedPod, baseline: Vec<Series>, throttled: f64) -> Measurement {

@@ -4,10 +4,10 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::analysis::evaluator::BaselineAt;
-use crate::core::analysis::gate::{ServerTiming, SettleGate};
+use crate::core::analysis::measurement::gate::{ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome};
 use crate::core::analysis::policy::OnInconclusive;
-use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{
     AnalysisAction, AnalysisDecision, AnalysisState, AnalysisWait, MAX_ERRORS, build_queries,
 };

@@ -13,8 +13,8 @@ use super::period::TimeRange;
 use super::points::WorkloadPoints;
 use super::query_kind::{Need, UsageQuery};
 use super::{UsageTarget, WorkloadUsage};
-use crate::core::analysis::clusters::MixedClusters;
 use crate::core::analysis::series::{HistorySeries, Labels};
+use crate::core::analysis::source::clusters::MixedClusters;
 
 /// The weight of one container for `FULL_SPAN`.
 const UNIT: usize = 16;

@@ -11,7 +11,7 @@ use super::risks::UsageShape;
 use super::target::RunningPod;
 use super::timeline::Timelines;
 use super::{Patterns, Peak, PeakSeries, Period, UsageHistory, UsageSummary, UsageTarget};
-use crate::core::analysis::coverage::Coverage;
+use crate::core::analysis::source::coverage::Coverage;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ResourceKey, Resources};
 

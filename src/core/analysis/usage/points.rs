@@ -6,9 +6,9 @@ use super::bursts::{self, BurstPeaks};
 use super::period::STEP;
 use super::query_kind::{Need, PodSeries, UsageQuery};
 use super::track::{Track, step_at_or_after};
-use crate::core::analysis::clusters::MixedClusters;
-use crate::core::analysis::metric_names::MEMORY;
+use crate::core::analysis::series::metric_names::MEMORY;
 use crate::core::analysis::series::{HistorySeries, Sample};
+use crate::core::analysis::source::clusters::MixedClusters;
 
 /// A pod's tracks by [`instance`].
 pub(super) type Instances = BTreeMap<Box<str>, Track>;

@@ -11,11 +11,11 @@ use std::time::Duration;
 use super::period::{STEP, TimeRange, seconds, timestamp};
 use super::query_kind::{PodSeries, UsageQuery};
 use super::{STARTUP, Signal, UsageTarget};
-use crate::core::analysis::metric_names::{
+use crate::core::analysis::series::metric_names::{
     CACHE, CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, THROTTLED_CFS_PERIODS,
 };
-use crate::core::analysis::pod_names::escape_regex;
-use crate::core::analysis::selector::{extra_matchers, label, quoted};
+use crate::core::analysis::series::pod_names::escape_regex;
+use crate::core::analysis::series::selector::{extra_matchers, label, quoted};
 use crate::core::analysis::series::{Evaluation, HistoryQuery, WORKLOAD_LABEL};
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
 

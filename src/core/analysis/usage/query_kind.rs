@@ -2,7 +2,7 @@
 
 use super::period::{STEP, TimeRange};
 use super::{Incident, Signal};
-use crate::core::analysis::metric_names::{
+use crate::core::analysis::series::metric_names::{
     CACHE, CFS_PERIODS, CPU, CPU_WAITING, LAST_TERMINATION, MEMORY, MEMORY_STALLED, OOM_EVENTS,
 };
 

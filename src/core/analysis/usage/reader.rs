@@ -16,7 +16,7 @@ use super::query_kind::{Need, UsageQuery};
 use super::{UsageTarget, WorkloadUsage};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::analysis::store_message::StoreProblem;
+use crate::core::analysis::source::store_message::StoreProblem;
 
 const HOUR: i64 = 3600;
 

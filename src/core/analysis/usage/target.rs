@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::Signal;
-use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerState, PodPhase, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};

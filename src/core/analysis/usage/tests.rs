@@ -12,7 +12,7 @@ use rstest::rstest;
 use super::period::STEP;
 use super::query_kind::{Need, PodSeries, UsageQuery};
 use super::*;
-use crate::core::analysis::metric_names::MEMORY;
+use crate::core::analysis::series::metric_names::MEMORY;
 use crate::core::analysis::series::{Evaluation, HistoryResult, HistorySeries, Labels, Sample};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::resources::ResourceKey;

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::core::analysis::auto::finds_more_than_crashes;
 use crate::core::analysis::caveat::{CPU_CONTENTION, Gap, GapReason, MEMORY_CONTENTION, OptionalCheck, Remark};
-use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, memory_headroom};
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::model::resources::{ContainerResources, ResourceKey};

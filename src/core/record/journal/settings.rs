@@ -35,11 +35,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::core::analysis::metric_names::MetricSet;
 use crate::core::analysis::policy::{Chosen, ExplicitDefaults};
-use crate::core::analysis::secrets::REDACTED;
-use crate::core::analysis::sigv4::SigV4;
+use crate::core::analysis::series::metric_names::MetricSet;
 use crate::core::analysis::source::LabelNames;
+use crate::core::analysis::source::secrets::REDACTED;
+use crate::core::analysis::source::sigv4::SigV4;
 use crate::core::record::run::policy::{Policy, is_default};
 use crate::core::record::startup::StartupMode;
 

@@ -1,4 +1,4 @@
-//! Runs the early check of `core/analysis/early.rs` on the canary pods, from their resize until their step passes.
+//! Runs the early check of `core/analysis/verdict/early.rs` on the canary pods, from their resize until their step passes.
 //!
 //! Only a failure is recorded. A failed query is ignored, because the step's full analysis reports it.
 
@@ -10,12 +10,13 @@ use super::analysis::{
     at_target_since, baseline_at, expected_pods, measurements_from, selected_pods, server_timing, target_containers,
 };
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::blame::{self, UNKNOWN_CAUSE};
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
-use crate::core::analysis::message::failure_message;
-use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
-use crate::core::analysis::{early, gate};
+use crate::core::analysis::measurement::gate;
+use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::verdict::blame::{self, UNKNOWN_CAUSE};
+use crate::core::analysis::verdict::early;
+use crate::core::analysis::verdict::message::failure_message;
 use crate::core::base::time::after;
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::record::journal::{Entry, PodDisposition, Stage};

@@ -9,7 +9,9 @@ use super::case::Case;
 use super::cause::{AT_REQUEST, NEAR_WHILE_THRASHING};
 use super::windows::{Sample, Sides, length, worst};
 use super::{BASELINE, Finding, HoursAbove, Missing};
-use crate::core::analysis::metric_names::{CFS_PERIODS, CPU, CPU_WAITING, LAST_TERMINATION, MEMORY, MEMORY_STALLED};
+use crate::core::analysis::series::metric_names::{
+    CFS_PERIODS, CPU, CPU_WAITING, LAST_TERMINATION, MEMORY, MEMORY_STALLED,
+};
 use crate::core::analysis::usage::{MIN_HISTORY, Signal};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::ContainerState;

@@ -18,7 +18,7 @@ use super::confirmation::{NEAR_MEMORY_PEAK, percent};
 use super::symptoms::Evidence;
 use super::windows::{length, samples, worst};
 use super::{BASELINE, Finding, OtherTimes, Symptom};
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::usage::{HOUR, INCIDENT_DELAY, MIN_HISTORY, Signal};
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::pod::PodView;

@@ -38,7 +38,7 @@ use self::baseline::is_within_reach;
 use self::case::Case;
 pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
 use self::windows::{OtherTimes, Sample, Sides, length};
-use crate::core::analysis::pod_names::PodNames;
+use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, INCIDENT_DELAY, MIN_HISTORY, Signal, Timeline, UsageTarget, WorkloadUsage};
 use crate::core::base::time::{after, elapsed};
 use crate::core::model::pod::PodView;

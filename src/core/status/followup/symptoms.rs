@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use super::baseline::Baseline;
 use super::windows::{Sample, Sides, daily_level, length, recurring_level, repeats_weekly, samples, worst};
 use super::{Cut, Finding, Symptom};
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::usage::{CPU_MARGIN, MEMORY_MARGIN};
 use crate::core::analysis::usage::{MIN_HISTORY, Timeline, WHOLE};
 use crate::core::base::time::{after, elapsed};

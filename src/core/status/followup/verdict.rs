@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::Cut;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::usage::short_duration;
 use crate::core::model::recommendation::duration_text;
 use crate::core::model::symptom::Symptom;

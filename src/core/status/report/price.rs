@@ -1,7 +1,7 @@
 //! Cost estimates from user-supplied prices.
 
 use super::effect::RequestsChange;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 
 /// Monthly prices. At least one is set.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::resources::quantity::{Bytes, Millicores};

@@ -8,7 +8,7 @@
 use std::borrow::Cow;
 
 use super::lives::Lives;
-use crate::core::analysis::metric_names::{CFS_PERIODS, THROTTLED_CFS_PERIODS};
+use crate::core::analysis::series::metric_names::{CFS_PERIODS, THROTTLED_CFS_PERIODS};
 use crate::core::analysis::usage::query_kind::PodSeries;
 use crate::core::analysis::usage::reading::{ByPod, Reading, map_pods};
 use crate::core::analysis::usage::track::Track;

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::weeks::Presence;
-use crate::core::analysis::metric_names::MEMORY;
+use crate::core::analysis::series::metric_names::MEMORY;
 use crate::core::analysis::usage::Figure;
 use crate::core::analysis::usage::period::{STEP, seconds};
 use crate::core::analysis::usage::points::Instances;

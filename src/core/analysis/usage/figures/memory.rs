@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::weeks::{Presence, Units, interval_peaks, quiet_level};
-use crate::core::analysis::metric_names::{ACTIVE_FILE, CACHE, MEMORY, RSS};
+use crate::core::analysis::series::metric_names::{ACTIVE_FILE, CACHE, MEMORY, RSS};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::measured::ContainerUsage;
 use crate::core::analysis::usage::period::{STEP, TimeRange};

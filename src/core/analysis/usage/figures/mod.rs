@@ -24,8 +24,8 @@ use super::query_kind::{Need, UsageQuery};
 use super::reading::Reading;
 use super::target::RunningPod;
 use super::{Figure, Period, RECENT, Signal, UsageTarget, WorkloadUsage};
-use crate::core::analysis::coverage::Coverage;
-use crate::core::analysis::metric_names::MEMORY;
+use crate::core::analysis::series::metric_names::MEMORY;
+use crate::core::analysis::source::coverage::Coverage;
 use std::collections::BTreeMap;
 
 pub(super) struct Measured {

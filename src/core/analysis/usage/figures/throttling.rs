@@ -4,7 +4,7 @@ use super::counters::{estimated_rates, throttled_share};
 use super::lives::{Lives, StartPattern, Starts};
 use super::timelines;
 use super::weeks::{Presence, Units};
-use crate::core::analysis::metric_names::THROTTLED_CFS_PERIODS;
+use crate::core::analysis::series::metric_names::THROTTLED_CFS_PERIODS;
 use crate::core::analysis::usage::period::{STEP, seconds};
 use crate::core::analysis::usage::query_kind::UsageQuery;
 use crate::core::analysis::usage::reading::Reading;

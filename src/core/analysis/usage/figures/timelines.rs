@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::counters::{estimated_rates, throttled_share};
 use super::lives::Lives;
-use crate::core::analysis::metric_names::{CPU_WAITING, MEMORY, MEMORY_STALLED};
+use crate::core::analysis::series::metric_names::{CPU_WAITING, MEMORY, MEMORY_STALLED};
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::period::{STEP, seconds, timestamp};
 use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::core::analysis::metric_names::MEMORY;
+use crate::core::analysis::series::metric_names::MEMORY;
 use crate::core::analysis::series::round_to_u64;
 use crate::core::analysis::usage::levels::{Level, Pods, levels};
 use crate::core::analysis::usage::peaks::IntervalPeaks;

@@ -9,7 +9,7 @@
 //!   before its first restart.
 
 use super::{QueryWriter, STEP};
-use crate::core::analysis::metric_names::{
+use crate::core::analysis::series::metric_names::{
     LAST_TERMINATION, LIMITS, OOM_EVENTS, POD_START_TIMES, POD_STATUS_REASON, RESTARTS, TERMINATION, of_sidecars,
 };
 use crate::core::analysis::source::LabelNames;

@@ -1,7 +1,9 @@
 //! The figures of known points, and the queries that they call for.
 
 use super::*;
-use crate::core::analysis::metric_names::{ACTIVE_FILE, CACHE, CFS_PERIODS, CPU_WAITING, RSS, THROTTLED_CFS_PERIODS};
+use crate::core::analysis::series::metric_names::{
+    ACTIVE_FILE, CACHE, CFS_PERIODS, CPU_WAITING, RSS, THROTTLED_CFS_PERIODS,
+};
 use crate::core::analysis::usage::target::RunningPod;
 use crate::core::model::workload::WorkloadView;
 use crate::core::recommend::{Candidate, Constraints};

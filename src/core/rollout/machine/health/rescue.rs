@@ -12,7 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::recovery;
-use crate::core::analysis::expected::AnalysisGroup;
+use crate::core::analysis::measurement::expected::AnalysisGroup;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::pod_health::{Unhealthy, unhealthy_containers, was_last_oom_killed};
 use crate::core::model::pod::resize;

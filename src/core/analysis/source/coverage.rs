@@ -1,6 +1,6 @@
 //! Whether a store has the container metrics of some pods at all. If it lacks them, waiting does not help.
 
-use super::metric_names::MetricSet;
+use crate::core::analysis::series::metric_names::MetricSet;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Coverage {

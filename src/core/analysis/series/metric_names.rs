@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::selector::{label, quoted};
-use super::source::LabelNames;
+use crate::core::analysis::series::selector::{label, quoted};
+use crate::core::analysis::source::LabelNames;
 
 pub(crate) const CPU: &str = "container_cpu_usage_seconds_total";
 pub(crate) const MEMORY: &str = "container_memory_working_set_bytes";

@@ -13,7 +13,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::policy::AnalysisPolicy;
+use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::base::time::after;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 

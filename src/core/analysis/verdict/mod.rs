@@ -4,16 +4,22 @@
 //! them for `PercentageOfPods`), a response without warnings, and every metric that the baseline had. An evaluator that
 //! applies to no pod is skipped with a warning.
 
+pub(crate) mod blame;
+pub(crate) mod compare;
+pub(crate) mod early;
+pub(crate) mod message;
+pub(crate) mod oom;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Comparison, ComparisonSamples, Fails, Harm, JudgedPod};
-use super::decimal::Decimal;
-use super::expected::AnalysisGroup;
+use self::compare::{Comparison, ComparisonSamples, Fails, Harm, JudgedPod};
 use super::http::MIN_REQUESTS;
 use super::policy::Aggregation;
-use super::sample::{SampleClass, SampleState};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::AnalysisGroup;
+use crate::core::analysis::measurement::sample::{SampleClass, SampleState};
 
 /// The result of a measurement. A failed query is an error, not a verdict.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -12,26 +12,26 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::compare::{Comparison, ComparisonSamples, Fails, Harm};
-use super::evaluator::{Evaluator, EvaluatorRules, read_baseline};
-use super::expected::{ExpectedPod, ExpectedPods};
-use super::sample::{PodSample, SampleState, SampleValue};
-use super::series::QueryResult;
-use super::window::{ANY_UID, SeriesIndex, Window};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, read_baseline};
+use crate::core::analysis::measurement::expected::{ExpectedPod, ExpectedPods};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::measurement::window::{ANY_UID, SeriesIndex, Window};
+use crate::core::analysis::series::QueryResult;
+use crate::core::analysis::verdict::compare::{Comparison, ComparisonSamples, Fails, Harm};
 use crate::core::model::pod::PodUid;
 
 /// A pod that ran for a third of this time has a usable value.
 const SHORT_WINDOW: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
-pub(super) struct Baseline {
+pub(crate) struct Baseline {
     pub samples: Vec<PodSample>,
     /// The pods that had no traffic while another one had, such as a standby.
     without_traffic: BTreeSet<PodUid>,
 }
 
 impl Baseline {
-    pub(super) fn read(
+    pub(crate) fn read(
         evaluator: &dyn Evaluator,
         expected: &ExpectedPods,
         result: &QueryResult,
@@ -70,7 +70,7 @@ impl Baseline {
 
     /// Excludes the pods that still have no traffic, unless the little that they have proves harm. They can then
     /// neither hold a step nor pass it.
-    pub(super) fn exclude_pods_without_traffic(&self, rules: &EvaluatorRules, current: &mut [PodSample]) {
+    pub(crate) fn exclude_pods_without_traffic(&self, rules: &EvaluatorRules, current: &mut [PodSample]) {
         if self.without_traffic.is_empty() {
             return;
         }

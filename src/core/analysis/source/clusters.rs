@@ -16,9 +16,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::expected::ExpectedPods;
-use super::series::{HistorySeries, Labels};
-use super::window::cgroup_matches_pod;
+use crate::core::analysis::measurement::expected::ExpectedPods;
+use crate::core::analysis::measurement::window::cgroup_matches_pod;
+use crate::core::analysis::series::{HistorySeries, Labels};
 
 /// They differ between the containers of one cluster.
 const CONTAINER_LABELS: [&str; 9] = ["id", "name", "cpu", "image", "uid", "instance", "host", "hostname", "shard"];

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use super::evaluators::{cpu_starvation, http_requests};
-use super::measurement::Measurement;
-use super::policy::AnalysisPolicy;
+use crate::core::analysis::evaluators::{cpu_starvation, http_requests};
+use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::policy::AnalysisPolicy;
 
 /// Long enough for a dependency to fail over or restart.
 const SHORT_OUTAGE: Duration = Duration::from_secs(45);

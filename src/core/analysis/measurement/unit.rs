@@ -1,8 +1,8 @@
 //! The unit of an evaluator's values, for display.
 
-use super::decimal::Decimal;
-use super::evaluators::http_requests;
-use super::sample::SampleState;
+use crate::core::analysis::evaluators::http_requests;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::sample::SampleState;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {

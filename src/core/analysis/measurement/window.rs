@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::evaluator::Evaluator;
-use super::expected::{ExpectedContainer, ExpectedPod};
-use super::sample::{PodSample, SampleState, SampleValue};
-use super::series::{QueryResult, Series, SeriesSummary};
+use crate::core::analysis::evaluator::Evaluator;
+use crate::core::analysis::measurement::expected::{ExpectedContainer, ExpectedPod};
+use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::series::{QueryResult, Series, SeriesSummary};
 
 /// Stands for the UID of a pod that is known only by its name.
-pub(super) const ANY_UID: &str = "*";
+pub(crate) const ANY_UID: &str = "*";
 
 /// Minimum number of points in a window.
 const MIN_SAMPLES: u32 = 3;
@@ -131,7 +131,7 @@ impl<'a> SeriesIndex<'a> {
 }
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
-pub(super) fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
+pub(crate) fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
     uid == ANY_UID || pod_uid_in(path).is_none_or(|path_uid| path_uid == uid)
 }
 

@@ -39,11 +39,11 @@
 
 use std::collections::BTreeMap;
 
-use super::decimal::Decimal;
-use super::evaluator::{EvaluatorRules, SevereRule};
-use super::expected::AnalysisGroup;
-use super::oom::OomKills;
-use super::sample::{PodSample, SampleClass, SampleState, SampleValue};
+use crate::core::analysis::evaluator::{EvaluatorRules, SevereRule};
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::AnalysisGroup;
+use crate::core::analysis::measurement::sample::{PodSample, SampleClass, SampleState, SampleValue};
+use crate::core::analysis::verdict::oom::OomKills;
 use crate::core::model::pod::PodUid;
 
 /// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and

@@ -1,15 +1,22 @@
 //! Connection settings and label names of Prometheus. Credentials are stored as file paths; `secrets.rs` redacts inline
 //! ones.
 
+pub(crate) mod clusters;
+pub mod coverage;
+pub(crate) mod provider;
+pub(crate) mod secrets;
+pub mod sigv4;
+pub(crate) mod store_message;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::metric_names::{MetricSet, Naming};
-use super::secrets::display_url;
-use super::sigv4::SigV4;
+use self::secrets::display_url;
+use self::sigv4::SigV4;
+use crate::core::analysis::series::metric_names::{MetricSet, Naming};
 use crate::core::base::quote::quote;
 
 /// How to reach Prometheus or a compatible server (Thanos, Mimir, `VictoriaMetrics`).

@@ -1,27 +1,35 @@
 //! One measurement: the query, its samples and the verdict. Self-contained, so that it can be displayed and recorded.
 
+pub(super) mod baseline;
+pub mod decimal;
+pub mod expected;
+pub mod gate;
+pub mod sample;
+pub(crate) mod unit;
+pub mod window;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::baseline::Baseline;
-use super::blame;
-use super::compare::{Comparison, ComparisonSamples, Fails, Harm};
-use super::decimal::Decimal;
-use super::early;
+use self::baseline::Baseline;
+use self::decimal::Decimal;
+use self::expected::{AnalysisGroup, ExpectedPods};
+use self::gate::ServerTiming;
+use self::sample::{PodSample, SampleClass, SampleState};
+use self::unit::Unit;
+use self::window::{SeriesIndex, Window};
 use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_samples};
-use super::expected::{AnalysisGroup, ExpectedPods};
-use super::gate::ServerTiming;
-use super::oom::OomKills;
 use super::policy::AnalysisPolicy;
-use super::sample::{PodSample, SampleClass, SampleState};
 use super::series::QueryResult;
-use super::unit::Unit;
 use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
-use super::window::{SeriesIndex, Window};
 use crate::core::analysis::caveat::Remark;
+use crate::core::analysis::verdict::blame;
+use crate::core::analysis::verdict::compare::{Comparison, ComparisonSamples, Fails, Harm};
+use crate::core::analysis::verdict::early;
+use crate::core::analysis::verdict::oom::OomKills;
 use crate::core::model::recommendation::duration_text;
 
 /// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.

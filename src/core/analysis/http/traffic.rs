@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::series::{Labels, Series, SeriesSummary, round_to_u64};
+use crate::core::analysis::series::{Labels, Series, SeriesSummary, round_to_u64};
 
 /// The labels in which instrumentations put the request path.
 const PATH_LABELS: [&str; 7] = ["http_route", "http_target", "uri", "handler", "path", "route", "endpoint"];
@@ -31,11 +31,11 @@ const BASE_PATHS: [&str; 5] = ["/api", "/api/v1", "/v1", "/internal", "/manageme
 /// How Linkerd marks the requests to its proxy's admin port, and the kubelet's probes.
 const MESH_INTERNAL: [(&str, &str); 2] = [("target_port", "4191"), ("route_name", "probe")];
 
-pub(super) fn is_path(name: &str, value: &str) -> bool {
+pub(crate) fn is_path(name: &str, value: &str) -> bool {
     value.starts_with('/') && PATH_LABELS.contains(&name)
 }
 
-pub(super) fn is_mesh_internal(name: &str, value: &str) -> bool {
+pub(crate) fn is_mesh_internal(name: &str, value: &str) -> bool {
     MESH_INTERNAL.contains(&(name, value))
 }
 
@@ -51,7 +51,7 @@ fn is_traffic(labels: &Labels) -> bool {
 }
 
 /// Label matchers that select only traffic, for queries that the server aggregates.
-pub(super) fn matchers() -> impl Iterator<Item = String> {
+pub(crate) fn matchers() -> impl Iterator<Item = String> {
     let paths = format!("({})?({})(/.*)?", BASE_PATHS.join("|"), PROBE_PATHS.join("|"));
     let by_path = PATH_LABELS.into_iter().map(move |label| format!("{label}!~\"{paths}\""));
     by_path.chain(MESH_INTERNAL.into_iter().map(|(label, value)| format!("{label}!=\"{value}\"")))
@@ -69,7 +69,7 @@ pub(crate) struct Requests<'a> {
 
 impl<'a> Requests<'a> {
     /// Counts the requests of one pod's counter series; `None` without any.
-    pub(super) fn count(counters: &[&'a Series]) -> Option<Self> {
+    pub(crate) fn count(counters: &[&'a Series]) -> Option<Self> {
         let longest = longest(counters)?;
         let (mut total, mut failed) = (0_u64, 0_u64);
         let mut by_scraper = BTreeMap::<u64, u64>::new();

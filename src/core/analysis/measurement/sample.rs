@@ -5,9 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::decimal::Decimal;
-use super::expected::{AnalysisGroup, ExpectedPod};
-use super::oom::OomCounters;
+use crate::core::analysis::measurement::decimal::Decimal;
+use crate::core::analysis::measurement::expected::{AnalysisGroup, ExpectedPod};
+use crate::core::analysis::verdict::oom::OomCounters;
 use crate::core::model::pod::PodUid;
 
 /// The state of a container's sample. A pod takes the state of one of its containers; see `PodSample::of_containers`.

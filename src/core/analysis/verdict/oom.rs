@@ -9,7 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::sample::SampleValue;
+use crate::core::analysis::measurement::sample::SampleValue;
 
 /// The OOM kill counter of one container instance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 //! Only the current process uses the secrets. Stored and printed settings have [`REDACTED`] instead, which also tells
 //! `resume` what is missing.
 
-use super::sigv4::SigV4;
-use super::source::PrometheusSource;
+use crate::core::analysis::source::PrometheusSource;
+use crate::core::analysis::source::sigv4::SigV4;
 use crate::core::base::url::split_scheme;
 
 /// The placeholder for a secret, as in `kubectl config view`.

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::evaluator::{BaselineAt, Evaluator, QuerySet};
-use super::gate::{self, ServerTiming};
-use super::policy::AnalysisPolicy;
-use super::selector::SeriesSelector;
+use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet};
+use crate::core::analysis::measurement::gate::{self, ServerTiming};
+use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::series::selector::SeriesSelector;
 
 /// In a shorter window, one burst of work could look like severe harm.
 const MIN_LOOKBACK: Duration = Duration::from_mins(1);

@@ -10,19 +10,21 @@
 //! - Nothing watches the pods after kapr exits, so only missing data stops a run. An explicit `--on-inconclusive`
 //!   applies after the timeout.
 
+pub(crate) mod evaluator_state;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::blame;
+use self::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
 use super::evaluator::{BaselineAt, Evaluator, QuerySet};
-use super::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
-use super::gate::{ServerTiming, SettleGate, settle_time};
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
-use super::selector::SeriesSelector;
+use crate::core::analysis::measurement::gate::{ServerTiming, SettleGate, settle_time};
+use crate::core::analysis::series::selector::SeriesSelector;
+use crate::core::analysis::verdict::blame;
 use crate::core::base::backoff::Backoff;
 use crate::core::base::time::after;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::pod_names::PodNames;
-use super::source::PrometheusSource;
+use crate::core::analysis::series::pod_names::PodNames;
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;
 
 /// The series that a query selects.

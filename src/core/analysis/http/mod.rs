@@ -3,16 +3,19 @@
 //! The request counter is read raw, like the kubelet's counters, so that stale and missing data is visible. Histogram
 //! buckets multiply the number of series, so the server sums them.
 
+pub(crate) mod histogram;
+pub(crate) mod traffic;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::expected::ExpectedPod;
-use super::sample::SampleState;
-use super::selector::{SeriesSelector, label};
+use self::traffic::Requests;
 use super::series::{Labels, Series};
-use super::traffic::{self, Requests};
-use super::window::{SeriesIndex, Window};
+use crate::core::analysis::measurement::expected::ExpectedPod;
+use crate::core::analysis::measurement::sample::SampleState;
+use crate::core::analysis::measurement::window::{SeriesIndex, Window};
+use crate::core::analysis::series::selector::{SeriesSelector, label};
 
 /// Fewer requests in a window are inconclusive. Default probes on a path that kapr does not know make 60 in five minutes.
 pub(crate) const MIN_REQUESTS: u64 = 100;

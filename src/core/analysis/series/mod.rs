@@ -3,6 +3,10 @@
 //!
 //! The response is parsed as a stream: 5,000 pods with two containers (60 MB and more of text) took 20 MB of memory.
 
+pub mod metric_names;
+pub(crate) mod pod_names;
+pub mod selector;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -10,9 +14,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::http;
 use super::source::LabelNames;
-use super::store_message::StoreProblem;
-use super::{http, traffic};
+use crate::core::analysis::http::traffic;
+use crate::core::analysis::source::store_message::StoreProblem;
 
 /// One sample of a series.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::compare::Fails;
-use super::measurement::{Measurement, PodMeasurement};
-use super::state::AnalysisState;
+use crate::core::analysis::measurement::{Measurement, PodMeasurement};
+use crate::core::analysis::state::AnalysisState;
+use crate::core::analysis::verdict::compare::Fails;
 
 /// Maximum pods listed in a message.
 const MAX_LISTED_PODS: usize = 3;

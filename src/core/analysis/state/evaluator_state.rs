@@ -10,11 +10,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::blame;
-use super::gate::ServerTiming;
-use super::measurement::{Measurement, MeasurementOutcome};
-use super::policy::AnalysisPolicy;
-use super::verdict::{InconclusiveReason, Verdict};
+use crate::core::analysis::measurement::gate::ServerTiming;
+use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
+use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::verdict::blame;
+use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 use crate::core::base::time::{after, elapsed};
 
 /// Minimum interval before remeasuring after an inconclusive result or an error.
@@ -78,7 +78,7 @@ impl fmt::Display for UndecidedReason {
 }
 
 impl EvaluatorState {
-    pub(super) fn apply(&mut self, policy: &AnalysisPolicy, measurement: &Measurement, required_failures: u8) {
+    pub(crate) fn apply(&mut self, policy: &AnalysisPolicy, measurement: &Measurement, required_failures: u8) {
         if measurement.shows_harm() {
             let outage = blame::tolerated_outage(policy, &measurement.evaluator);
             self.after_outage = outage.map(|outage| after(measurement.at, outage.saturating_add(policy.lookback)));
@@ -119,7 +119,7 @@ impl EvaluatorState {
     }
 
     /// Whether the measurement only repeats the last error or inconclusive reason.
-    pub(super) fn is_repeat(&self, measurement: &Measurement) -> bool {
+    pub(crate) fn is_repeat(&self, measurement: &Measurement) -> bool {
         match &measurement.outcome {
             _ if measurement.shows_harm() => false,
             MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
@@ -141,12 +141,12 @@ impl EvaluatorState {
     }
 
     /// Whether any window showed harm.
-    pub(super) fn has_harm(&self) -> bool {
+    pub(crate) fn has_harm(&self) -> bool {
         !self.failed.is_empty() || !self.unattributed.is_empty()
     }
 
     /// Whether enough windows showed harm to fail, had they all had a control group, and none has passed since.
-    pub(super) fn has_confirmed_harm(&self, policy: &AnalysisPolicy) -> bool {
+    pub(crate) fn has_confirmed_harm(&self, policy: &AnalysisPolicy) -> bool {
         self.failed.len() + self.unattributed.len() >= usize::from(policy.looks) && self.passed.is_none()
     }
 
@@ -156,7 +156,7 @@ impl EvaluatorState {
     }
 
     /// The end of the next window that can confirm or outweigh the harm.
-    pub(super) fn deciding_window(&self, policy: &AnalysisPolicy) -> Option<Timestamp> {
+    pub(crate) fn deciding_window(&self, policy: &AnalysisPolicy) -> Option<Timestamp> {
         if self.has_confirmed_harm(policy) { None } else { self.next_window(policy) }
     }
 
@@ -166,12 +166,12 @@ impl EvaluatorState {
     }
 
     /// Whether the deciding window has not been queried yet. No timeout ends the analysis before that.
-    pub(super) fn awaits_deciding_window(&self, policy: &AnalysisPolicy) -> bool {
+    pub(crate) fn awaits_deciding_window(&self, policy: &AnalysisPolicy) -> bool {
         self.deciding_window(policy) > self.measured_at
     }
 
     /// When the next measurement is due.
-    pub(super) fn next_due(&self, policy: &AnalysisPolicy, server: &ServerTiming) -> Timestamp {
+    pub(crate) fn next_due(&self, policy: &AnalysisPolicy, server: &ServerTiming) -> Timestamp {
         // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
         // eventually pass on noise.
         let interval = self.undecided.as_ref().map(|reason| match reason {
