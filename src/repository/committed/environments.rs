@@ -92,6 +92,7 @@ impl Committed {
 
         let mut roots = shared.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
         roots.retain(|root| !inputs.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root)));
+        roots.retain(|root| source.pipeline.hops.is_empty() || *root != source.pipeline.root.label());
         environments.0.extend(roots.into_iter().map(|root| (root, None)));
         environments
     }

@@ -12,7 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::application_set::is_application_set;
-use crate::repository::files::is_yaml;
+use crate::repository::files::{is_kustomization, is_yaml};
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::Output;
@@ -182,10 +182,16 @@ impl RenderedObject {
 }
 
 impl Committed {
-    /// The files of the whole build that has rendered a workload.
+    /// The files of the whole build that has rendered a workload, and the kustomizations that list its owners. Such a
+    /// kustomization may list the workload too, which is no second workload.
     pub(crate) fn inputs_of(&self, rendition: &Rendition) -> BTreeSet<String> {
-        let whole = rendition.pipeline.resolve(&self.catalog, self.snapshot()).map(|resolved| resolved.leaf);
-        self.catalog.inputs(whole.as_ref().unwrap_or(&rendition.leaf)).files.clone()
+        let Ok(resolved) = rendition.pipeline.resolve(&self.catalog, self.snapshot()) else {
+            return self.catalog.inputs(&rendition.leaf).files.clone();
+        };
+
+        let mut files = self.catalog.inputs(&resolved.leaf).files.clone();
+        files.extend(resolved.parents.iter().map(|stage| stage.build.label()).filter(|file| is_kustomization(file)));
+        files
     }
 
     /// The files of which the render of a workload has shown the effect: those of its build, and those of its owners.

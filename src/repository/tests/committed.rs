@@ -87,3 +87,18 @@ fn a_removal_is_certain_only_under_the_same_owner(#[case] owner: &str, #[case] i
 fn without_any_render_only_images_and_variables_may_change(#[case] after: Value, #[case] passes: bool) {
     assert_eq!(settings::are_plainly_unrelated(&json!({}), &after), passes);
 }
+
+#[test]
+fn the_kustomization_that_lists_the_application_is_a_source_of_its_workload() {
+    let owner = application("web", "{repoURL: x/shop, path: web}");
+    let files =
+        [("kustomization.yaml", "resources: [app.yaml, web/web.yaml]"), ("app.yaml", &owner), ("web/web.yaml", WEB)];
+    let tree = WorkTree::new(&files).without_tools().argo("web");
+
+    let rendition = committed(&tree).read(&query(&tree), None).unwrap();
+
+    assert!(committed(&tree).inputs_of(&rendition).contains("kustomization.yaml"));
+    let others = committed(&tree).other_environments(&query(&tree), &rendition, &["web/web.yaml".to_owned()].into());
+    let earlier = committed(&tree).other_environments(&query(&tree), &rendition, &BTreeSet::new());
+    assert_eq!(others.changed_since(&earlier), BTreeSet::new());
+}
