@@ -208,7 +208,7 @@ rules:
   verbs: ["create", "patch"]
 - apiGroups: ["apps"]
   resources: ["controllerrevisions"]
-  verbs: ["list"]
+  verbs: ["list", "create", "delete"]
 - apiGroups: ["apps"]
   resources: ["daemonsets", "deployments", "statefulsets", "statefulsets/status"]
   verbs: ["patch"]
