@@ -59,6 +59,11 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Like [`Self::label`], for people. To them, only a workload during `adopt` is held.
+    pub(crate) fn text(&self) -> &'static str {
+        if matches!(self, Self::Unfinished(StopReason::Inconclusive { .. })) { "inconclusive" } else { self.label() }
+    }
+
     pub const fn exit(&self) -> Exit {
         match self {
             Self::Unchanged | Self::NothingToDo | Self::Done(_) => Exit::Done,

@@ -58,7 +58,7 @@ fn member_name(member: &FleetMember, with_context: bool) -> String {
 /// `rolled back: REASON`, or only the outcome if there is no reason.
 fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> String {
     let separator = if reason.is_empty() { "" } else { ": " };
-    text::sanitize(&format!("{}{separator}{reason}", outcome.label())).into_owned()
+    text::sanitize(&format!("{}{separator}{reason}", outcome.text())).into_owned()
 }
 
 /// Whether the pods keep the values that the run's checks have passed.
@@ -81,10 +81,15 @@ pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
 
 /// `, requests +1500m CPU, -3Gi memory`, to append to a sentence. Empty if no request changes.
 pub(crate) fn requests_delta_text(delta: RequestsDelta) -> String {
+    requests_change(delta).map(|change| format!(", {change}")).unwrap_or_default()
+}
+
+/// `requests +1500m CPU, -3Gi memory`, if any request changes.
+pub(crate) fn requests_change(delta: RequestsDelta) -> Option<String> {
     let [cpu, memory] = delta_cells(delta);
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
     let changed = changed.map(|(amount, resource)| format!("{amount} {resource}")).collect::<Vec<_>>();
-    if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }
+    (!changed.is_empty()).then(|| format!("requests {}", changed.join(", ")))
 }
 
 /// `8 at a time`, and whether that grows.

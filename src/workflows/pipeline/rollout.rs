@@ -16,11 +16,13 @@ use crate::core::record::journal::RunStarted;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::policy::Pause;
 use crate::core::record::standing::timeline::EarlyDeploy;
+use crate::core::rollout::fleet::RequestsDelta;
 use crate::core::rollout::intent::RunIntent;
 use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
 use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
+use crate::render::fleet::requests_change;
 use crate::render::plan as plan_view;
 use crate::render::prompt::Prompt;
 use crate::source::is_url;
@@ -137,7 +139,8 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
     let min_duration = Some(plan.min_duration(&policy)).filter(|duration| !duration.is_zero());
     Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
         .fields("change", changes)
-        .field("pods", format!("{} of {} (after each step: {steps})", plan.to_resize_count(), plan.pods.len()))
+        .fields("in total", requests_change(RequestsDelta::of(plan)))
+        .field("pods", format!("{} of {} (resized after each step: {steps})", plan.to_resize_count(), plan.pods.len()))
         .fields("", report.pace_note().map(str::to_owned))
         .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
