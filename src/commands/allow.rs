@@ -27,14 +27,14 @@ use crate::workflows::deny_list::DenyList;
 /// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
 const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 
-/// Allow failed values again, or accept the symptoms of a cut
+/// Allow failed values again, or accept the side effects of a decrease
 ///
 /// Specify at least the first four hex digits of a revision listed by `kubectl kapr denied`. Without a revision, this
 /// command lists the denied ones. A run in progress is not affected.
 ///
-/// For a run whose lowered values stand, accepts the symptoms that you list, as `status --verify` suggests:
+/// For a run whose lowered values are in use, accepts the symptoms that you list, as `status --verify` suggests:
 /// cpu-pressure, usage, memory-pressure, throttling and more-pods until the value changes again, and the oom-kills,
-/// evictions and restarts so far. Without a list, it accepts every kind.
+/// evictions and restarts so far. If you name no symptom, all of these symptoms are accepted.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, the revision or a prefix of it, and comma-separated symptoms
@@ -85,7 +85,9 @@ pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult<Co
         let mut standing_runs = acceptable(record, &standing.cuts(session.clock.now()));
         let hints = standing_runs
             .iter()
-            .map(|run| hint!["to accept the symptoms of a cut: ", command("allow", &reference).operand(&run.revision)])
+            .map(|run| {
+                hint!["to accept the side effects of a decrease: ", command("allow", &reference).operand(&run.revision)]
+            })
             .collect();
         standing_runs.retain(|run| run.revision.starts_with(prefix));
         // Lifting a denial or a hold accepts nothing.

@@ -20,7 +20,7 @@ use crate::render::term::text::sanitize;
 use crate::workflows::deny_list::DenyList;
 use crate::workflows::selection::{Listed, records, scope_name};
 
-/// List the recommendations that failed on a workload
+/// List the values that kapr refuses because they have failed
 ///
 /// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
 /// by hand or reverted are listed apart: only `--from git` refuses them. So are those that `recommend` does not

@@ -35,7 +35,7 @@ use crate::workflows::validated_values::{WorkloadState, drop_injected_sidecars};
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
-/// Without -f or --set, prints the workload's validated values that still stand. Changes nothing. With -f or --set it
+/// Without -f or --set, prints the workload's validated values. Changes nothing. With -f or --set it
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
 /// given. `ssa` reads the workload if it can, to choose a command that removes no field.
 #[derive(Args, Clone, Debug, Default)]

@@ -24,7 +24,7 @@ use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, rea
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
 ///
-/// The last ten finished runs are retained, and older ones whose values may still stand.
+/// The last ten finished runs are retained, and older ones whose values may still be in use.
 /// With --run, shows the old and new values, the step timings and the evidence
 /// for a failure. Without a workload, lists all runs in the namespace, newest first. Changes no pod.
 #[derive(Args, Clone, Debug)]

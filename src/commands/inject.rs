@@ -26,7 +26,7 @@ use crate::workflows::manifest_input::{diagnostic, read_input, require_template}
 use crate::workflows::recommendations::offline_source_scope;
 use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
-/// Write recommended values into manifests, in a pipe
+/// Read manifests, and print them with the recommended values
 ///
 /// Reads manifests, sets the requests and limits of the recommended containers, and prints the result. Comments, order
 /// and formatting are preserved, other objects pass through, and the command is idempotent. As a KRM function it takes
@@ -47,7 +47,7 @@ pub struct InjectArgs {
     pub set: Vec<String>,
     #[command(flatten)]
     pub resources: crate::cli::args::resources::ResourceFlags,
-    /// Use each workload's validated values that still stand in the cluster
+    /// Use each workload's validated values from the cluster
     #[arg(long, conflicts_with_all = ["workload", "recommendation", "set", "requests", "limits", "containers"])]
     pub proven: bool,
     /// Fail instead of skipping report entries or containers
@@ -152,7 +152,7 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
         }
     }
     if recommendations.is_empty() {
-        write_stderr("no workload of these manifests has a validated run whose values stand\n");
+        write_stderr("no workload of these manifests has validated values\n");
     }
     Ok(recommendations)
 }

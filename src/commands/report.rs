@@ -43,7 +43,7 @@ pub struct ReportArgs {
     /// Report this run instead of the last one
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
-    /// Add charts of usage from Prometheus, and whether lowered values have been enough since their runs or releases
+    /// Add charts of usage from Prometheus, and whether lowered values have been enough since their runs or deploys
     #[arg(long)]
     pub verify: bool,
     #[command(flatten)]

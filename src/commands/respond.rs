@@ -27,7 +27,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::hook::{Command, Endpoint, Hook, Kubeconfig, KubeconfigSource};
 use crate::render::respond::reporter;
 
-/// Act as an eviction responder: run a command before a pod is evicted
+/// Run a command before a pod is evicted, as its eviction responder
 ///
 /// Watches the Evictions (lifecycle.k8s.io) of pods that list this responder in `spec.evictionResponders`. When the
 /// responder becomes active, the command runs with `$KAPR_POD_NAMESPACE`, `$KAPR_POD_NAME`, `$KAPR_POD_UID`,

@@ -11,7 +11,7 @@ use crate::error::CommandResult;
 use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
 
-/// Print the revision of a recommendation
+/// Print the hash that identifies a recommendation's values
 ///
 /// The revision is a hash of the recommendation, so it is the same on every machine.
 #[derive(Args, Clone, Debug, Default)]

@@ -18,7 +18,7 @@ const FROM_DETAILS: &str = "They can be tried again without `allow`. A run that 
 
 /// Undo the last change of a workload's requests and limits
 ///
-/// That is its last run, or a later cut by a release. The running pods get their previous values in place, and the result lists what is left for git and the template.
+/// That is its last run, or a later cut by a deploy. The running pods get their previous values in place, and the result lists what is left for git and the template.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("from", |arg| only_git(arg, FROM_HELP, FROM_DETAILS)))]
 pub struct RollbackArgs {

@@ -72,7 +72,7 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
     if let Some(change) = undo.change.as_ref().filter(|_| run.started.task.before().is_some()) {
         if change.by == Author::Release && !change.is_undone() {
             let date = change.since.map(|since| format!(" of {}", since.strftime("%Y-%m-%d %H:%M UTC")));
-            warnings.push(format!("a release{} has made this cut, without a run", date.unwrap_or_default()));
+            warnings.push(format!("a deploy{} has made this cut, without a run", date.unwrap_or_default()));
         }
 
         let added = change.added_values();
@@ -90,7 +90,7 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
 fn reverted_cuts_note(undo: &Undo) -> Option<String> {
     (!undo.reverted_cuts.is_empty()).then(|| {
         format!(
-            "a release set {}, and was reverted. If git still has that, as after `helm rollback`, `git revert` its commit",
+            "a deploy set {}, and was reverted. If git still has that, as after `helm rollback`, `git revert` its commit",
             format_values(&undo.reverted_cuts)
         )
     })
@@ -126,7 +126,7 @@ pub(crate) fn prompt(
     };
     let subject = match &run.started.task {
         RunTask::Undo { of_run: Some(number), .. } => format!("run {number}"),
-        RunTask::Undo { of_run: None, .. } => "the cut by a release".to_owned(),
+        RunTask::Undo { of_run: None, .. } => "the cut by a deploy".to_owned(),
         RunTask::Rollout | RunTask::Adoption { .. } => {
             format!("run {} (revision {})", run.started.run, run.started.revision)
         }
@@ -222,7 +222,7 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         }
         ControlError::Overtaken { undo } => (
             format!(
-                "a release has changed {workload} since its last run, and a cut stays; to undo that: {}",
+                "a deploy has changed {workload} since its last run, and a cut stays; to undo that: {}",
                 undo.to_data()
             ),
             Vec::new(),

@@ -69,6 +69,18 @@ pub struct Origin {
     pub line: Option<usize>,
 }
 
+const STANDARD_INPUT: &str = "standard input";
+
+impl Origin {
+    /// For a sentence. Only a file is known in the form `NAME:LINE`.
+    pub(crate) fn in_words(&self) -> String {
+        match self.line.filter(|_| self.source == STANDARD_INPUT) {
+            Some(line) => format!("line {line} of {STANDARD_INPUT}"),
+            None => self.to_string(),
+        }
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&escape_unprintable(&self.source))?;
@@ -203,7 +215,7 @@ pub async fn load(
     for argument in sources.files {
         if argument == "-" {
             let stream = stdin.take().ok_or(SourceError::DuplicateStdin)?;
-            let name = "standard input";
+            let name = STANDARD_INPUT;
             add(name, &files::with_wait_notice(name, sources.notice, || files::read_stream(name, stream))?)?;
         } else if url::is_url(argument) {
             let (name, text) = url::read(argument).await?;

@@ -86,7 +86,7 @@ impl ControlRequest<'_> {
     fn nothing_selected(self, session: &Session, is_partial: bool) -> String {
         match (self.branch, is_partial) {
             (Some(_), true) => "nothing was rolled back".to_owned(),
-            (Some(_), false) => "nothing to roll back".to_owned(),
+            (Some(_), false) => "nothing to roll back: to undo merged values, name their workloads instead".to_owned(),
             (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
             (None, false) => {
                 let selection = &self.args.selection;

@@ -46,7 +46,7 @@ pub(crate) async fn fit_to_workload(
 ) -> CommandResult<Fit> {
     let Some(options) = loaded.recommender_options.take() else { return Ok(Fit::Done) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
-    let (origin, reference) = (loaded.origin.to_string(), &workload.reference);
+    let (origin, reference) = (loaded.origin.in_words(), &workload.reference);
     let recommended = loaded.recommendation.containers();
     let all_in_template = recommended.keys().all(|name| workload.template.contains_key(name));
     let pods = match current_pods(session, &workload).await {

@@ -139,7 +139,7 @@ impl SourceArgs {
             };
             let namespace = &loaded.recommendation.workload.namespace;
             let place = if self.selection.all_namespaces { format!(" in {namespace}") } else { String::new() };
-            notify(&format!("skipped from {}{place}: {}", loaded.origin, refusal.error));
+            notify(&format!("skipped from {}{place}: {}", loaded.origin.in_words(), refusal.error));
             first_refusal.get_or_insert(refusal);
         }
         match first_refusal {

@@ -157,7 +157,7 @@ async fn a_cut_by_a_release_is_checked_accepted_and_held_after_its_revert() {
     sleep(Duration::from_mins(5)).await;
     let held = async || cluster.run("denied deployment/web -o json", 0).await.document()["held"][0].clone();
     let hold = held().await;
-    assert_eq!(hold["message"], "a release raised it to 900m after the cut to 100m by a release");
+    assert_eq!(hold["message"], "a deploy raised it to 900m after the cut to 100m by a deploy");
     cluster.run(&format!("allow deployment/web {}", hold["revision"].as_str().unwrap()), 0).await;
     assert_eq!(held().await, Value::Null);
 }

@@ -43,7 +43,8 @@ pub struct SelectionArgs {
     /// Read the values from git, vpa or vpa/NAME
     ///
     /// With git, takes the requests and limits that the checked-out branch changes, compared with the deployed branch.
-    /// With vpa, uses the recommendation of each workload's own VerticalPodAutoscaler, and with vpa/NAME, of that one.
+    /// With vpa, uses the recommendation of each workload's own VerticalPodAutoscaler. With vpa/NAME, uses the
+    /// VerticalPodAutoscaler with that name.
     #[arg(long, value_name = "SOURCE")]
     pub from: Option<String>,
 }

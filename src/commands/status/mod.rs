@@ -52,7 +52,7 @@ use crate::workflows::named_pods::workload_to_show;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::records::{new_row, none_recorded, not_found};
 
-/// Show what workloads use, what is wrong with them, and their runs
+/// Show what workloads use, what is wrong, and what kapr has resized
 ///
 /// Without a name, lists the workloads of the namespace, those in trouble first. With one, leads with the worst finding,
 /// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
@@ -68,7 +68,7 @@ pub struct StatusArgs {
     /// Sort the list by the usage of the busiest pod, instead of by trouble and unused requests
     #[arg(long, value_name = "RESOURCE", conflicts_with = "watch")]
     pub sort_by: Option<SortKey>,
-    /// Check in Prometheus for throttling, and whether lowered values have been enough since their runs or releases
+    /// Check in Prometheus for throttling, and whether lowered values have been enough since their runs or deploys
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
     /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run

@@ -266,7 +266,7 @@ impl FitInputs<'_> {
 
         *recommended = recommended.settings().filter(|setting| !cuts.has(setting)).collect();
         let reference = &self.workload.reference;
-        let reason = format!("{}, because its VPA is less than a day old, and still unsure", format_values(&cuts));
+        let reason = format!("{}, because its VPA has less than a day of data", format_values(&cuts));
         let hint = hint![format!("for its cuts, read the VPA again after {until:.0}")];
         if recommended.is_empty() {
             return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });

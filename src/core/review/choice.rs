@@ -179,7 +179,7 @@ impl CommitFacts<'_> {
         let hotfix = self.undeployed_hotfix(history);
         if !hotfix.is_empty() {
             left_out.push(format!(
-                "git has {}, which replaces the rolled-back value and stays; deploy it as any release",
+                "git has {}, which replaces the rolled-back value and stays; deploy it as any other change",
                 format_values(&hotfix)
             ));
         }
@@ -236,7 +236,7 @@ mod tests {
     #[case::undo("run 400, merge, rollback", Some(400), "", "LacksAll", "")]
     #[case::undo_is_committed("run 400, merge, rollback", Some(1000), "", "UndoAwaitsDeploy", "")]
     #[case::undo_was_reverted("run 400, merge, rollback", Some(400), "undone", "NothingNeeded", "from before run 1")]
-    #[case::hotfix("run 400, merge, rollback", Some(700), "", "NothingNeeded", "deploy it as any release")]
+    #[case::hotfix("run 400, merge, rollback", Some(700), "", "NothingNeeded", "deploy it as any other change")]
     fn the_record_and_git_decide_what_is_written(
         #[case] events: &str,
         #[case] in_git: Option<u64>,

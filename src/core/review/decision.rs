@@ -86,7 +86,7 @@ impl fmt::Display for Decision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NeedsCanary(unvalidated) => unvalidated.fmt(f),
-            Self::Validated => f.write_str("its values stand"),
+            Self::Validated => f.write_str("its values are validated"),
             Self::AlreadyDeployed => f.write_str("the template has its values"),
             Self::CannotBeTested(untested) => untested.fmt(f),
             Self::OutsideSelection => f.write_str("the merge changes it, and it is outside the selection"),

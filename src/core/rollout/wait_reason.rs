@@ -208,7 +208,7 @@ impl fmt::Display for WaitReason {
             Self::Restoring { pods, pod, state, message } => {
                 write!(f, "the old values of {pod}{}{}", and_more(*pods), state_suffix(state, message))
             }
-            Self::Lease { workload, holder } => write!(f, "the lease on {workload}, held by {holder}"),
+            Self::Lease { workload, holder } => write!(f, "the lease on {workload}, which {holder} has"),
             Self::Resume => write!(f, "the run to be resumed: no process is running it"),
             Self::ApiServer { message } => write!(f, "the API server{}", paren_suffix(message)),
             Self::Responses { pods } => write!(f, "the response to the patch of {}", pod_count(*pods)),

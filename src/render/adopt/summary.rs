@@ -18,7 +18,7 @@ use crate::render::term::text;
 
 const COLUMNS: &[Column] = &[Column::new("WORKLOAD"), Column::new("OUTCOME")];
 
-const COMMIT_ADVICE: &str = "applying a manifest with the old values would replace the pods";
+const COMMIT_ADVICE: &str = "update your manifests too, or their next deploy brings the old values back";
 
 pub(crate) struct Row {
     /// The workload's name in the output.
@@ -71,7 +71,7 @@ impl Notes {
     fn table(&self, rows: &[&Row], columns: usize) -> String {
         let mut table = Table::new(COLUMNS, false);
         for row in rows {
-            table.row([row.label.clone(), row.outcome.label().to_owned()]);
+            table.row([row.label.clone(), row.outcome.text().to_owned()]);
         }
         let room = columns.saturating_sub(DETAIL_INDENT.len());
         let reason_of = |row: &&Row| {

@@ -146,9 +146,9 @@ impl Summary {
         };
         let mut counts_by_outcome = Vec::<(&str, usize)>::new();
         for item in totals.items.iter().filter(|item| !item.outcome.is_success()) {
-            match counts_by_outcome.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome.label()) {
+            match counts_by_outcome.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome.text()) {
                 Some((_, count)) => *count += 1,
-                None => counts_by_outcome.push((item.outcome.outcome.label(), 1)),
+                None => counts_by_outcome.push((item.outcome.outcome.text(), 1)),
             }
         }
         for (outcome, count) in counts_by_outcome {
@@ -227,7 +227,7 @@ const fn needs_rerun(outcome: &Outcome) -> bool {
 /// The outcomes that leave something to do, each with its label and default verb.
 const NEXT_STEPS: [(OutcomeFilter, &str, Verb); 5] = [
     (|outcome| *outcome == Outcome::Outgrown, "to raise it further", Verb::Rollout),
-    (is_held, "to undo held runs", Verb::Rollback),
+    (is_held, "to undo inconclusive runs", Verb::Rollback),
     (needs_persistence, "to keep the values", Verb::Adopt),
     (is_undone, "to finish the undo", Verb::Commit),
     (Outcome::awaits_approval, "to approve", Verb::Resume),

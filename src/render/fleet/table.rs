@@ -88,6 +88,6 @@ fn row(item: &FleetItem, change: String, (context, namespace, sums): (bool, bool
         cell(&cpu, sums),
         cell(&memory, sums),
         cell(checks(item), !member.restores),
-        item.outcome.outcome.label().to_owned(),
+        item.outcome.outcome.text().to_owned(),
     ]
 }

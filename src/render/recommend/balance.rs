@@ -29,13 +29,13 @@ const SUMS: &[Column] = &[
     Column::new("USED"),
     Column::new("MARGIN"),
     Column::new("FREED"),
-    Column::new("HELD"),
+    Column::new("KEPT"),
     Column::new("NOT-EXAMINED"),
     Column::non_empty("RAISED"),
 ];
 
 const RULES: &[Column] = &[
-    Column::new("HELD-BY"),
+    Column::new("KEPT-BY"),
     Column::new("CPU"),
     Column::new("MEMORY"),
     Column::non_empty("COST"),
@@ -46,10 +46,10 @@ const NAMESPACES: &[Column] = &[
     Column::new("NAMESPACE"),
     Column::new("CPU"),
     Column::new("CPU-FREED"),
-    Column::new("CPU-HELD"),
+    Column::new("CPU-KEPT"),
     Column::new("MEMORY"),
     Column::new("MEM-FREED"),
-    Column::new("MEM-HELD"),
+    Column::new("MEM-KEPT"),
 ];
 
 fn amount(key: ResourceKey, capacity: Capacity) -> String {
@@ -184,18 +184,18 @@ pub(super) fn fitted(names: &[String], room: usize) -> String {
 }
 
 pub(super) fn markdown(view: &RecommendView) -> [Section; 3] {
-    let columns = &["Namespace", "CPU", "CPU freed", "CPU held", "Memory", "Memory freed", "Memory held"];
+    let columns = &["Namespace", "CPU", "CPU freed", "CPU kept", "Memory", "Memory freed", "Memory kept"];
     let mut namespaces = Section::table("Namespaces", columns);
     for mut row in namespace_rows(view) {
         row[0] = code(&row[0]);
         namespaces.row(&row.each_ref().map(String::as_str));
     }
-    let columns = &["", "Reserved", "Used", "Margin", "Freed", "Held", "Not examined", "Raised"];
+    let columns = &["", "Reserved", "Used", "Margin", "Freed", "Kept", "Not examined", "Raised"];
     let mut sums = Section::table("Balance", columns);
     for row in sum_rows(view) {
         sums.row(&row.each_ref().map(String::as_str));
     }
-    let mut rules = Section::table("Held", &["By", "CPU", "Memory", "Cost of requests", "Largest", "Next step"]);
+    let mut rules = Section::table("Kept", &["By", "CPU", "Memory", "Cost of requests", "Largest", "Next step"]);
     for holding in Holding::all(&view.workloads) {
         let largest = holding.workloads.iter().map(|held| code(&view.workload_name(held.workload)));
         rules.row(&[

@@ -298,7 +298,7 @@ fn add_summary(view: &RecommendView, wide: bool, next_steps: Vec<Hint>, page: &m
         page.table(&balance::text(view));
         page.gap();
     } else {
-        page.messages("held back", balance::held_line(view));
+        page.messages("not freed", balance::held_line(view));
     }
     page.hints("next", next_steps);
 }

@@ -70,7 +70,7 @@ fn overview() -> RecommendView {
 #[test]
 fn only_wide_output_has_the_balance() {
     let output = text(&overview(), false, 80);
-    assert!(output.contains("held back") && !output.contains("BALANCE"), "{output}");
+    assert!(output.contains("not freed") && !output.contains("BALANCE"), "{output}");
     assert!(text(&overview(), true, 80).contains("pod's request  "));
 }
 

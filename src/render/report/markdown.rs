@@ -33,7 +33,7 @@ pub(crate) fn markdown(report: &Report) -> String {
             write_overview(&mut out, &group.sections);
         }
         for release in &page.releases {
-            let _ = writeln!(out, "### {}, by a release\n\n- {}\n", release.name, release.verdicts.join("\n- "));
+            let _ = writeln!(out, "### {}, by a deploy\n\n- {}\n", release.name, release.verdicts.join("\n- "));
             if let Some(undo) = &release.undo {
                 let _ = writeln!(out, "To restore the values that need attention:\n\n    {undo}\n");
             }

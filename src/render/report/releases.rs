@@ -33,5 +33,5 @@ pub(super) fn summary(releases: &[ReleaseReport]) -> Option<String> {
         1 => "; 1 needs attention".to_owned(),
         count => format!("; {count} need attention"),
     };
-    Some(format!("{lowered} lowered by a release, which counts as no saving{attention}."))
+    Some(format!("{lowered} lowered by a deploy, which counts as no saving{attention}."))
 }

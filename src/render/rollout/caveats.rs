@@ -42,8 +42,8 @@ fn cause_of(reason: &GapReason) -> &str {
     const MAX_WIDTH: usize = 30;
     match reason {
         GapReason::NoRequestMetrics => "no request metrics",
-        GapReason::NoSeries(metric) if metric == CPU_WAITING || metric == MEMORY_STALLED => "no PSI",
-        GapReason::NoPsi | GapReason::UnknownContention => "no PSI",
+        GapReason::NoSeries(metric) if metric == CPU_WAITING || metric == MEMORY_STALLED => "no pressure metrics",
+        GapReason::NoPsi | GapReason::UnknownContention => "no pressure metrics",
         GapReason::NoSeriesWithLabels => "no series match --prometheus-label",
         GapReason::QuietNodes => "quiet nodes",
         GapReason::NoPrometheus(_) => "no Prometheus",
@@ -89,7 +89,7 @@ impl<'a> Caveats<'a> {
             (_, 1) => "one replica".to_owned(),
             (count, _) => format!("one replica in {}", text::plural(count, "workload")),
         };
-        Some(format!("{subject}: no canary and no control group"))
+        Some(format!("{subject}: no canary, and no other pod to compare with"))
     }
 
     /// The subjects that were not checked, grouped by their cause.

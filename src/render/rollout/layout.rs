@@ -127,7 +127,9 @@ impl RunViewModel {
             StepPhase::Failed => (state_style::BAD, TextStyle::Bad),
         };
         let count = row.desired.map_or(String::new(), |desired| format!(" {}/{desired}", self.done_count(row)));
-        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {}", row.share)).with(TextStyle::Plain, count)
+        let has_one_pod = self.shown.count() == 1 && row.desired == Some(1);
+        let label = if has_one_pod { " pods".to_owned() } else { format!(" {}", row.share) };
+        Line::new().with(style, symbol).with(TextStyle::Strong, label).with(TextStyle::Plain, count)
     }
 
     fn rollback_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {

@@ -283,7 +283,10 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     }
     if !result.still_unwell.is_empty() {
         let pods = text::plural(result.still_unwell.len(), "pod");
-        return warning(format!("the raise has not helped {pods}; the pods keep {}", values_in_prose(&result.target)));
+        return warning(format!(
+            "the increase has not helped {pods}; the pods keep {}",
+            values_in_prose(&result.target)
+        ));
     }
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),

@@ -64,6 +64,9 @@ pub(super) fn drift_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     } else {
         values_table(status, page);
     }
+    if !status.values.is_empty() {
+        page.line("SPEC is what a pod asks for, ALLOCATED is reserved, and ACTUAL is in effect");
+    }
     page.gap();
     page.fields("pod-level", &pod_level_lines(status));
 }

@@ -80,7 +80,7 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
     let finding = format!("{finding}: {}{cause}", text::list(pods.iter().map(|name| &**name), MAX_NAMES));
 
     let Some(cut) = cut else { return finding };
-    let author = cut.by.run().map_or_else(|| "a release".to_owned(), |run| format!("run {run}"));
+    let author = cut.by.run().map_or_else(|| "a deploy".to_owned(), |run| format!("run {run}"));
     match cut.old {
         Some(old) => format!("{finding}; {author} lowered the limit from {}", cut.slot.key.display(old)),
         None => format!("{finding}; {author} added the limit"),

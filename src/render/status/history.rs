@@ -35,8 +35,8 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 13] {
         Column::wide("DURATION"),
         Column::new("BY"),
         reason,
-        Column::wide("ORIGIN"),
-        Column::wide("CAUSE"),
+        Column::wide("VALUES-FROM"),
+        Column::wide("WHY-IT-ENDED"),
     ]
 }
 

@@ -94,8 +94,8 @@ const COLUMNS: &[Column] = &[
     Column::new("STATE"),
     Column::non_empty("STEP"),
     Column::new("PODS"),
-    Column::new("HOLDER"),
-    Column::new("AGE"),
+    Column::new("LOCK"),
+    Column::new("RUN-AGE"),
     Column::new("NEXT"),
 ];
 

@@ -54,7 +54,7 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     match &status.record.run {
         Some(run) if is_brief => page.field("run", &format!("{}: {}", run.started.run, state(view, run))),
         Some(run) => run_fields(view, run, &mut page),
-        None => page.field("run", "none"),
+        None => page.field("run", "none: kapr has no record of a resize"),
     }
     result_fields(status, &mut page);
     next_step_fields(view, &mut page);
@@ -98,7 +98,7 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
 fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
     match holder {
-        LeaseHolder::Vacant => "none".to_owned(),
+        LeaseHolder::Vacant => "no process".to_owned(),
         LeaseHolder::Unknown(reason) => format!("unknown: {}", text::sanitize(reason)),
         LeaseHolder::Held { identity, since, expired_age, .. } => {
             let mut line = text::sanitize(&format_holder(identity)).into_owned();
@@ -149,7 +149,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     }
     if is_paused_for_adoption(status, run) {
         let effect = match run.preparation() {
-            Some(_) => "a manifest with the validated values keeps the pods that are prepared for it",
+            Some(_) => "adopt has labeled pods, so that deploying the validated values keeps them",
             None => "pod replacement is paused until this run ends",
         };
         page.field("held", effect);
@@ -221,7 +221,7 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
     let of_run = state_of_run(view, run);
     let present = if run.is_ended() { present_state(&view.status.final_check, run) } else { None };
     let findings = present.into_iter().chain(view.follow_up.and_then(followup::state)).collect::<Vec<_>>();
-    if findings.is_empty() { of_run } else { format!("{}. The run: {of_run}", findings.join(", ")) }
+    if findings.is_empty() { of_run } else { format!("{} now. The run ended as {of_run}", findings.join(", ")) }
 }
 
 fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {

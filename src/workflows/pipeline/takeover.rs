@@ -34,8 +34,8 @@ fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let who = format_holder(lease.holder.as_deref()?);
     let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
     Some(match lease.last_seen(now) {
-        None => format!("The lease is held by {who}{since}. That process will be asked to stop first."),
-        Some(activity) => format!("The lease is held by {who}, {activity}."),
+        None => format!("The workload is locked by {who}{since}. That process will be asked to stop first."),
+        Some(activity) => format!("The workload is locked by {who}, {activity}."),
     })
 }
 
@@ -57,11 +57,11 @@ mod tests {
         assert_eq!(describe_holder(&lease(None), at("08:10:20")), None);
         assert_eq!(
             describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("08:10:20")).unwrap(),
-            "The lease is held by ann@desk (pid 4711) since 2026-12-01 08:00:00Z. That process will be asked to stop first."
+            "The workload is locked by ann@desk (pid 4711) since 2026-12-01 08:00:00Z. That process will be asked to stop first."
         );
         assert_eq!(
             describe_holder(&lease(Some("ann@desk:4711:0f1e")), at("11:10:00")).unwrap(),
-            "The lease is held by ann@desk (pid 4711), last seen 3h ago."
+            "The workload is locked by ann@desk (pid 4711), last seen 3h ago."
         );
     }
 }

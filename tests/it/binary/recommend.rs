@@ -86,7 +86,7 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     total      2 of 3 workloads to change
                CPU requests 500m → 200m (-60%)
                memory requests 2560Mi → 1372Mi (-46%)
-    held back  396Mi memory; -o wide says why
+    not freed  396Mi memory; -o wide says why
     next       save the values, and roll them out, with the same Prometheus flags:
                kubectl kapr recommend -n shop -o yaml > recommended.yaml
                kubectl kapr rollout -n shop -f recommended.yaml --verify

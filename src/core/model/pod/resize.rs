@@ -7,7 +7,8 @@
 //!
 //! # Classifying a pod
 //!
-//! The first matching rule gives the state. Only the recommendation's containers count.
+//! The first matching rule gives the state. Only the recommendation's containers count. These are the names of `state` in
+//! JSON; text output shows this `Pending` as `InProgress`.
 //!
 //! | pod status | state | the run |
 //! |---|---|---|

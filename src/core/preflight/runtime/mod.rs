@@ -176,7 +176,7 @@ impl UnknownSource {
         match self {
             Self::Secret => "comes from a Secret, which is never read",
             Self::ConfigMap => "comes from a ConfigMap that cannot be read",
-            Self::Start => "depends on a value at container start that cannot be determined",
+            Self::Start => "depends on a value at container start that kapr cannot see",
             Self::Unparsed => "cannot be parsed or resolved",
         }
     }

@@ -7,7 +7,7 @@ use super::commands::{Command, program};
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 /// The name of the setting.
-pub(super) const NODE_DEFAULT: &str = "the default for the limit at startup";
+pub(super) const NODE_DEFAULT: &str = "the default heap size";
 
 const GIB: u64 = 1 << 30;
 const MIN_HEAP: u64 = 256 << 20;

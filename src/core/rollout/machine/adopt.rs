@@ -127,7 +127,8 @@ impl Rollout {
         let is_direct = adoption.manifest_deadline.is_none();
         let mut report = |level, message: &str| out.events.push(Event::Notice { level, message: message.to_owned() });
         if self.workload.kind.has_replica_sets() {
-            let message = "no revision was created, so `rollout undo` would return to the previous release, not to the old values";
+            let message =
+                "no revision was created, so `rollout undo` would return to the previous deploy, not to the old values";
             report(Level::Caveat, message);
         }
         if is_direct {

@@ -272,7 +272,7 @@ fn history(rollout: &Rollout) -> Suggestion {
 
 /// The recommendation as `--set` flags, with a placeholder for each value.
 fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
-    let placeholder = if cause.is_insufficient_capacity() { "SMALLER" } else { "OTHER" };
+    let placeholder = if cause.is_insufficient_capacity() { "SMALLER" } else { "AMOUNT" };
     let set_flag = |(name, resources): (&String, &Resources)| {
         let keys = resources.present().map(|(key, _)| format!("{key}={placeholder}")).collect::<Vec<_>>();
         format!(" --set {name}={}", keys.join(","))

@@ -117,7 +117,9 @@ fn start_run(
     let values = values.ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
 
     let task = RunTask::Undo { of_run: change.by.run(), before };
-    let mut started = record.start_of(task, workload, &values, format!("the change by {}", change.by));
+    // Records and JSON have this text.
+    let author = change.by.run().map_or_else(|| "a release".to_owned(), |run| format!("run {run}"));
+    let mut started = record.start_of(task, workload, &values, format!("the change by {author}"));
     if let Some(last) = record.all_runs().iter().rfind(|run| run.started.task.is_rollout()) {
         started.policy.deferred_timeout = last.started.policy.deferred_timeout;
         started.policy.resize_timeout = last.started.policy.resize_timeout;

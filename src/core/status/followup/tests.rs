@@ -214,7 +214,7 @@ fn the_start_of_a_container_is_no_ongoing_symptom() {
 )]
 #[case::zeros_for_psi(
     Week::after_cut(ResourceKey::RequestsCpu, 48).with(Signal::CpuPressure, |_| 0),
-    "usage reached the request in 2 of 48 hours, and there is no PSI (container_pressure_cpu_waiting_seconds_total)"
+    "usage reached the request in 2 of 48 hours, and there are no pressure metrics (PSI: container_pressure_cpu_waiting_seconds_total)"
 )]
 #[case::no_data(
     Week::after_cut(ResourceKey::RequestsCpu, 48).keeping(|_| false),
@@ -330,7 +330,7 @@ fn a_pod_that_only_its_own_memory_explains_confirms_nothing(#[case] work: u64, #
 #[case::reverted("adopt 400, days 7, adopt 200, days 3, release 400, days 4", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::after_a_rollback("adopt 200, days 5, rollback, adopt 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 2 from 1000")]
 #[case::raised_too_little("adopt 200, days 3, release 300, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: run 1 from 1000")]
-#[case::by_a_release("release 200, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: a release from 1000")]
+#[case::by_a_release("release 200, days 3", |request| if request < 400 { 50 } else { 2 }, "Regressed: a deploy from 1000")]
 #[case::a_step_up("adopt 200, days 3, adopt 400, days 3", |request| if request < 400 { 50 } else { 2 }, "Confirmed: run 1 from 1000")]
 #[case::small_cuts("adopt 900, days 7, adopt 800, days 7", |request| 2 + (1000 - request) * 7 / 100, "Regressed: run 2 from 900")]
 fn a_symptom_belongs_to_the_amount_of_its_time(

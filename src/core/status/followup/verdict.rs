@@ -263,7 +263,7 @@ impl Finding {
 
 impl Missing {
     fn describe(&self, author: Author) -> String {
-        let change = if author == Author::Release { "release" } else { "run" };
+        let change = if author == Author::Release { "deploy" } else { "run" };
         match self {
             Self::Time { observed } if observed.is_zero() => format!("needs a day of data since the {change}"),
             Self::Time { observed } => {
@@ -279,9 +279,11 @@ impl Missing {
                 format!("memory usage has reached only {percent_of_peak}% of its earlier peak")
             }
             Self::Series { metric } => format!("Prometheus has no {metric} series for these pods"),
-            Self::Psi { metric, above_request: None } => format!("there is no PSI ({metric}) to show pressure"),
+            Self::Psi { metric, above_request: None } => format!("there are no pressure metrics (PSI: {metric})"),
             Self::Psi { metric, above_request: Some(HoursAbove { hours, of }) } => {
-                format!("usage reached the request in {hours} of {of} hours, and there is no PSI ({metric})")
+                format!(
+                    "usage reached the request in {hours} of {of} hours, and there are no pressure metrics (PSI: {metric})"
+                )
             }
             Self::History => format!("needs a day of history from before the {change}, or a whole week since"),
             Self::Week { covered_percent } => format!("only {covered_percent}% of the last week has data"),

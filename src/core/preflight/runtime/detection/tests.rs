@@ -107,7 +107,7 @@ fn a_heap_that_shrinks_at_the_next_start_is_reported() {
 #[test]
 fn an_unknown_startup_limit_is_reported() {
     let resized_at = Some("2026-12-01T13:00:00Z");
-    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized_at, NO_RESTART), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on a value at container start that cannot be determined: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized_at, NO_RESTART), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on a value at container start that kapr cannot see: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
 }
 
 #[test]

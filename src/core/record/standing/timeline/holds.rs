@@ -93,7 +93,7 @@ impl Hold {
         let run = self.run.number;
         let cut = match self.run.author() {
             Author::Run(_) => format!("the cut to {} in run {run}", key.display(self.amount)),
-            Author::Release => format!("the cut to {} by a release", key.display(self.amount)),
+            Author::Release => format!("the cut to {} by a deploy", key.display(self.amount)),
         };
         match self.cause {
             HoldCause::DeniedCut => format!("{cut} was denied"),
@@ -101,7 +101,7 @@ impl Hold {
             HoldCause::RaisedCut { to, by } => {
                 let actor = match by {
                     SetBy::Run | SetBy::BranchRun | SetBy::Rollback => "a run",
-                    SetBy::Release | SetBy::NewPods => "a release",
+                    SetBy::Release | SetBy::NewPods => "a deploy",
                     SetBy::Resize | SetBy::Unknown => "another client",
                 };
                 let change =

@@ -74,7 +74,7 @@ impl Author {
 
     /// For a column of run numbers.
     pub(crate) fn cell(self) -> String {
-        self.run().map_or_else(|| "by a release".to_owned(), |number| number.to_string())
+        self.run().map_or_else(|| "by a deploy".to_owned(), |number| number.to_string())
     }
 }
 
@@ -82,7 +82,7 @@ impl std::fmt::Display for Author {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Run(number) => write!(f, "run {number}"),
-            Self::Release => f.write_str("a release"),
+            Self::Release => f.write_str("a deploy"),
         }
     }
 }

@@ -64,15 +64,15 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
 #[rstest]
 #[case::hotfix(
     "adopt 230, days 200, release 750, days 89",
-    "a release raised it to 750m after the cut to 230m in run 1"
+    "a deploy raised it to 750m after the cut to 230m in run 1"
 )]
 #[case::expired("adopt 230, release 750, days 90", "")]
 #[case::accepted("adopt 230, release 750, days 80, run 750, days 10", "")]
 #[case::twice(
     "adopt 230, release 1000, days 80, release 2000, days 80",
-    "a release raised it to 2 after the cut to 230m in run 1"
+    "a deploy raised it to 2 after the cut to 230m in run 1"
 )]
-#[case::plain_merge("run 230, merge, release 1000", "a release raised it to 1 after the cut to 230m in run 1")]
+#[case::plain_merge("run 230, merge, release 1000", "a deploy raised it to 1 after the cut to 230m in run 1")]
 #[case::by_a_run("adopt 230, run 300, days 89", "a run raised it to 300m after the cut to 230m in run 1")]
 #[case::by_hand("adopt 230, resize 1000", "another client raised it to 1 after the cut to 230m in run 1")]
 #[case::rolled_back("adopt 400, run 230, rollback", "the cut to 230m in run 2 was rolled back")]
@@ -80,7 +80,7 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
 #[case::allowed("adopt 230, release 750, allow 1", "")]
 #[case::raised_after_allow(
     "adopt 230, release 750, allow 1, release 800",
-    "a release raised it to 800m after the cut to 230m in run 1"
+    "a deploy raised it to 800m after the cut to 230m in run 1"
 )]
 #[case::validated_again("adopt 230, release 750, run 230", "")]
 #[case::vetoed("branch 230, branch 1000, rollback", "a run raised it to 1 after the cut to 230m in run 1")]
@@ -88,7 +88,7 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
 #[case::raise_rolled_back("adopt 230, run 300, rollback", "")]
 #[case::without_a_run(
     "release 230, release 1000, days 89",
-    "a release raised it to 1 after the cut to 230m by a release"
+    "a deploy raised it to 1 after the cut to 230m by a deploy"
 )]
 #[case::only_a_raise("release 2000", "")]
 #[case::no_cut("adopt 1000, release 2000", "")]
@@ -164,7 +164,7 @@ fn a_revert_that_reuses_the_old_revision_holds_the_value() {
     let revisions = story.workload.revisions.as_mut().unwrap();
     let original = revisions.remove(0);
     revisions[1].first_released = original.since;
-    assert_eq!(holds(&story), "a release raised it to 1 after the cut to 230m by a release");
+    assert_eq!(holds(&story), "a deploy raised it to 1 after the cut to 230m by a deploy");
 }
 
 #[rstest]

@@ -315,9 +315,7 @@ impl TrackedRunPod {
                 NODE_NOT_READY.to_owned()
             }
             (PodProgress::AtTarget { .. }, _) if self.observed.has_outgrown => "OOM-killed at the new limit".to_owned(),
-            (PodProgress::AtTarget { .. }, _) if self.observed.stays_unwell => {
-                "as unhealthy as before the raise".to_owned()
-            }
+            (PodProgress::AtTarget { .. }, _) if self.observed.stays_unwell => "the increase has not helped".to_owned(),
             (PodProgress::Resizing(state), _) => kubelet_message(state).to_owned(),
             (PodProgress::Failed(_, cause) | PodProgress::DoesNotFit { cause, .. }, _) => cause.message(),
             (PodProgress::Gone(reason), _) => (*reason).to_owned(),

@@ -79,7 +79,7 @@ fn without_psi_usage_decides(
     #[case] is_confirmed: bool,
 ) {
     let week = on_day(key, 12, signal, |hour| if is_peak(hour) { peak } else { 1 }).with(Signal::CpuPressure, |_| 0);
-    let want = if is_confirmed { "Confirmed: judged by usage" } else { "no PSI (container_pressure_" };
+    let want = if is_confirmed { "Confirmed: judged by usage" } else { "(PSI: container_pressure_" };
     assert!(week.verdict().contains(want), "{}", week.verdict());
     assert!(!week.follow_up().needs_attention());
 }
