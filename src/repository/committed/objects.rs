@@ -190,7 +190,8 @@ impl Committed {
         };
 
         let mut files = self.catalog.inputs(&resolved.leaf).files.clone();
-        files.extend(resolved.parents.iter().map(|stage| stage.build.label()).filter(|file| is_kustomization(file)));
+        let listing = resolved.parents.iter().filter(|stage| !stage.has_owner(&self.catalog));
+        files.extend(listing.map(|stage| stage.build.label()).filter(|file| is_kustomization(file)));
         files
     }
 

@@ -109,10 +109,18 @@ pub(crate) fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterato
 }
 
 impl ParentStage {
+    /// Whether a declared owner deploys this build, perhaps to another cluster or namespace.
+    pub(crate) fn has_owner(&self, catalog: &Catalog) -> bool {
+        let file = self.build.label();
+        let mut others = catalog.owners.iter().filter(|other| other.leaf_reads(&file));
+        others.any(|other| other.pipeline.hops.last().is_none_or(|hop| !hop.owner.is(&self.owner)))
+    }
+
     /// The rendered objects, except the owner and the ConfigMaps that only the owner takes values from.
-    /// A kustomization may list an Application beside the directories that it deploys, so the objects of the last build,
-    /// which are `deployed`, are left out too.
-    pub(crate) fn siblings(&self, files: &Files, deployed: &[Value]) -> Vec<Value> {
+    /// Unless the stage has an owner too, it also leaves out the objects of the last build, which are `deployed`: a
+    /// kustomization may list an Application beside the directories that the Application deploys.
+    pub(crate) fn siblings(&self, catalog: &Catalog, deployed: &[Value]) -> Vec<Value> {
+        let deployed = if self.has_owner(catalog) { &[] } else { deployed };
         let (objects, identity) = (&self.output.objects, GitOpsOwner::from_object(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
         let reads = |reader: &Value, object| {
@@ -123,7 +131,7 @@ impl ParentStage {
         let rendered = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object));
         let deployed = deployed.iter().map(object_key).collect::<BTreeSet<_>>();
         let rendered = rendered.filter(|object| !deployed.contains(&object_key(object))).cloned();
-        rendered.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
+        rendered.chain(generated_owners(&catalog.files, objects).filter(|object| !is_owner(object))).collect()
     }
 }
 

@@ -180,7 +180,7 @@ impl Remover<'_> {
                 json::set(&mut own, &path, Value::Null);
             }
         }
-        objects.extend(resolved.parents.iter().flat_map(|stage| stage.siblings(snapshot.files, &output.objects)));
+        objects.extend(resolved.parents.iter().flat_map(|stage| stage.siblings(catalog, &output.objects)));
         objects.retain(|object| !self.is_random || object["kind"] != "Secret");
         let all = serde_json::json!([objects, output.incomplete_reason, resolved.incomplete_reason()]);
         let stable = json::leaves(&all).into_iter().filter(|(path, _)| !self.is_random_field(path));

@@ -84,10 +84,9 @@ impl Verifier<'_> {
             }
             let rerender = || {
                 let output = Arc::new(catalog.renderer.render_again(old_tree, &old.build, None, &old.output));
-                ParentStage { output, ..old.clone() }.siblings(old_tree.files, &old_output.objects)
+                ParentStage { output, ..old.clone() }.siblings(catalog, &old_output.objects)
             };
-            let [old_siblings, new_siblings] =
-                [old, new].map(|stage| stage.siblings(old_tree.files, &old_output.objects));
+            let [old_siblings, new_siblings] = [old, new].map(|stage| stage.siblings(catalog, &old_output.objects));
             if let Some(field) = Changes::between(&old_siblings, &new_siblings, |_, _| false, rerender).first() {
                 return EditVerdict::SideEffect { field, blocks: BTreeSet::new(), sharers: BTreeMap::new() };
             }

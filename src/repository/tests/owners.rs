@@ -115,4 +115,8 @@ fn a_workload_is_no_side_effect_of_its_own_edit_where_its_application_is_listed(
         ("apps/web/web.yaml", WEB),
     ];
     WorkTree::new(&files).without_tools().argo("web").edit(&["apps/web/web.yaml"]);
+
+    let hub = application("hub", "{repoURL: x/shop, path: apps}").replace("namespace: shop", "namespace: hub");
+    let deployed_twice = WorkTree::new(&files).with(&[("hub.yaml", &hub)]).without_tools().argo("web");
+    assert!(matches!(deployed_twice.place(), Err(PlacementError::SideEffect { .. })));
 }
