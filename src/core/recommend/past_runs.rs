@@ -47,13 +47,14 @@ pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Tim
     holds
 }
 
-/// What the values were before an increase that is too recent for the history to show its effect.
+/// The lowest amounts from before the increases that are too recent for the history to show their effect.
 pub(super) fn before_recent_increases(timelines: &ValueTimelines, now: Timestamp) -> ContainerResources {
     let earlier = timelines.iter().filter_map(|timeline| {
-        let period = timeline.current()?;
-        let amount = period.before?;
-        let is_recent = now < after(period.since?, MIN_HISTORY_FOR_DEEP_CUTS);
-        (is_recent && amount < period.amount?).then(|| Setting { slot: timeline.slot.clone(), amount })
+        let periods = timeline.periods.iter();
+        let recent =
+            periods.filter(|period| period.since.is_some_and(|since| now < after(since, MIN_HISTORY_FOR_DEEP_CUTS)));
+        let amount = recent.filter_map(|period| period.before).min()?;
+        (amount < timeline.amount()?).then(|| Setting { slot: timeline.slot.clone(), amount })
     });
     earlier.collect()
 }

@@ -192,7 +192,7 @@ fn no_decrease_follows_an_increase_that_removes_pods(#[case] days: u32, #[case] 
     let memory = UsageSummary { memory_steady: of_pod, memory_quiet: of_pod, memory_peak: of_pod, ..usage() };
     let usage = UsageSummary { memory_total_peak: Some(20 * 600 * MIB), cpu_total_peak: Some(2000), ..memory };
     let mut fixture = Fixture::new(&[("app", "requests.cpu=1,requests.memory=1088Mi")], usage);
-    let revisions = [(1, "512Mi"), (2, "1088Mi")].map(|(number, memory)| TemplateRevision {
+    let revisions = [(1, "512Mi"), (2, "1200Mi"), (3, "1088Mi")].map(|(number, memory)| TemplateRevision {
         number,
         since: Some(fixture.now + Duration::from_secs(number)),
         first_released: None,
