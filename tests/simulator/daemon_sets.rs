@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kapr::sandbox::{DenyRule, Fault, LoggedRequest, NodeConfig, SandboxConfig, SeededRng};
+use kapr::sandbox::{DenyRule, Fault, LoggedRequest, NodeConfig, SandboxConfig, SeededRng, StatusError};
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -165,6 +165,36 @@ async fn the_merge_and_its_undo_keep_the_pods() {
     agent.assert_nothing_is_left().await;
     assert_eq!(agent.uids(), pods);
     assert_eq!(agent.shop.sandbox.view().list("controllerrevisions", NAMESPACE).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_is_safe_as_soon_as_it_is_invited() {
+    let agent = Agent::validated().await;
+    let pods = agent.uids();
+    let mut adopt = agent.shop.start(ADOPT);
+    while !adopt.handle.output().stderr.contains("to sync now") {
+        assert!(timeout(Duration::from_millis(100), &mut adopt).await.is_err());
+    }
+
+    agent.deploy(NEW, "v1").await;
+
+    assert_eq!(adopt.finish().await.0, 0);
+    agent.assert_nothing_is_left().await;
+    assert_eq!(agent.uids(), pods);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undo_is_deployed_although_admission_denies_the_labels() {
+    let agent = Agent::validated().await;
+    agent.run_with_deploy(ADOPT, NEW).await;
+    agent.run(ROLLBACK).await;
+    agent.shop.sandbox.intercept(Some(Arc::new(|_, request: &LoggedRequest| {
+        let is_label =
+            request.method == "PATCH" && request.path.contains("/pods/") && !request.path.ends_with("/resize");
+        if is_label { Fault::Error(StatusError::new(403, "Forbidden", "denied by a policy")) } else { Fault::None }
+    })));
+
+    assert_eq!(agent.run_with_deploy(ADOPT, OLD).await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -263,7 +263,7 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
     rules.iter().flat_map(PermissionRule::permissions).collect()
 }
 
-/// What `adopt` needs for a DaemonSet with a prepared revision. A revision that cannot be deleted does no harm.
+/// What `adopt` needs for a DaemonSet with a prepared revision. Without `delete`, an unused revision stays in the history.
 pub(crate) fn preparation_permissions() -> Vec<Permission> {
     let mut permissions = permissions_for(RbacFeature::Adopt);
     permissions.retain(|permission| match permission.resource {

@@ -40,6 +40,8 @@ pub struct Observation<'a> {
     pub persist_outcome: Option<PersistOutcome>,
     /// The result of an adoption request.
     pub adoption: Option<AdoptionResponse>,
+    /// This process has not yet found it safe to apply the workload's manifest.
+    pub is_deploy_blocked: bool,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
@@ -66,6 +68,7 @@ impl<'a> Observation<'a> {
             measured: None,
             persist_outcome: None,
             adoption: None,
+            is_deploy_blocked: false,
             startup: None,
             outage: None,
             budget: DisruptionBudget::Unlimited,

@@ -134,7 +134,7 @@ impl AdoptionExecutor<'_> {
         let changes_strategy = !adoption.strategy.is_null();
         let may_still_be_held = matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied);
         if adoption.preparation.is_some() && !may_still_be_held {
-            // Best effort: a revision that no pod refers to has no effect, and the controller prunes it in time.
+            // Best effort: no pod refers to the revision any more, and the controller prunes it in time.
             let _ = self.write_until_done(request, |snapshot| unused_revision(adoption, snapshot)).await;
         } else if changes_strategy && !may_still_be_held {
             // Best effort: if this write fails, a later apply reports a field conflict whose message says how to

@@ -153,20 +153,21 @@ impl PreflightRunner<'_> {
     }
 
     /// What admission says against the writes that prepare a revision. Other failures are left to the adoption.
-    pub(crate) async fn objection_to_preparation(
+    async fn objection_to_preparation(
         &self,
-        adoptable: &Adoptable,
+        workload: &WorkloadRef,
         snapshot: &WorkloadSnapshot,
-    ) -> Option<String> {
-        let plan = plan_adoption(snapshot, &adoptable.validated.values, Some(self.clock.now()));
+        values: &ContainerResources,
+    ) -> Option<PreflightError> {
+        let plan = plan_adoption(snapshot, values, Some(self.clock.now()));
         let AdoptionPlan::Adoption(adoption) = plan else { return None };
 
         let is_dry_run = true;
         for write in dry_run_writes(&adoption, snapshot) {
-            if let Ok(WriteOutcome::Refused(why)) =
-                self.cluster.write(&adoptable.workload.reference, &write, is_dry_run).await
-            {
-                return Some(why);
+            if let Ok(WriteOutcome::Refused(why)) = self.cluster.write(workload, &write, is_dry_run).await {
+                let reason = format!("cannot be prepared for its manifest: {why}");
+                let error = AdoptionError::AdoptionRefused { workload: workload.clone(), reason };
+                return Some(PreflightError::Adoption(Box::new(error)));
             }
         }
         None
@@ -186,6 +187,9 @@ impl PreflightRunner<'_> {
         };
         let Some(snapshot) = snapshot else { return Ok(None) };
         let mut refusal = adoption::check_workload(&snapshot, reference, target, hold_until);
+        if refusal.is_none() && hold_until.is_some() && snapshot.can_be_prepared() {
+            return Ok(Box::pin(self.objection_to_preparation(reference, &snapshot, target)).await);
+        }
 
         // Only the hint of this refusal needs the release's Secret.
         if let Some(PreflightError::Adoption(error)) = &mut refusal

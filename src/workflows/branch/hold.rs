@@ -5,8 +5,11 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
+use crate::core::record::journal::Run;
 use crate::core::review::{Decision, Gate, HoldObstacle, Review};
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::{Adoptable, never_held};
@@ -18,6 +21,7 @@ pub(super) async fn obstacle(
     session: &Session,
     present: &WorkloadState,
     review: &Review,
+    manifest: &Value,
     gate: Gate,
     allow_unhealthy: bool,
 ) -> CommandResult<Option<HoldObstacle>> {
@@ -26,15 +30,17 @@ pub(super) async fn obstacle(
         return Ok(None);
     }
     let snapshot = session.cluster.snapshot_for_manifest(&workload.reference).await?;
-    if let Some(reason) = snapshot.as_ref().and_then(never_held) {
+    let reason =
+        snapshot.as_ref().and_then(|live| never_held(live).or_else(|| live.unexpected_unit(manifest, &review.changes)));
+    if let Some(reason) = reason {
         return Ok(Some(HoldObstacle::Lasting(format!("it {reason}"))));
     }
 
     // A DaemonSet that cannot be prepared is merged like any workload that can never be held. For other workloads,
     // `adopt` goes on to this check itself, and its refusal has the next step.
-    let to_prepare = snapshot.filter(|snapshot| snapshot.hold_field_in_manifest().is_some());
-    let is_merge = matches!(gate, Gate::Merge { .. });
-    if (is_merge && to_prepare.is_none()) || review.decision != Decision::Validated {
+    let is_held = record.active().is_some_and(Run::may_hold_workload);
+    let has_fallback = !is_held && snapshot.is_some_and(|snapshot| snapshot.hold_field_in_manifest().is_some());
+    if (matches!(gate, Gate::Merge { .. }) && !has_fallback) || review.decision != Decision::Validated {
         return Ok(None);
     }
     let options = AdoptOptions { hold_timeout: Some(Duration::ZERO), allow_unhealthy, verify_startup: None };
@@ -45,11 +51,8 @@ pub(super) async fn obstacle(
         Err(refusal) => Err(PreflightFailure::Refused(refusal)),
     };
     match checked {
-        Ok(adoptable) => {
-            let Some(snapshot) = to_prepare.filter(|_| is_merge) else { return Ok(None) };
-            Ok(session.preflight().objection_to_preparation(&adoptable, &snapshot).await.map(HoldObstacle::Lasting))
-        }
-        Err(PreflightFailure::Refused(refusal)) if to_prepare.is_none() && standing.needs_hold(workload, pods) => {
+        Ok(_) => Ok(None),
+        Err(PreflightFailure::Refused(refusal)) if !has_fallback && standing.needs_hold(workload, pods) => {
             Ok(Some(HoldObstacle::Passing(refusal.to_string())))
         }
         Err(PreflightFailure::Refused(refusal)) => Ok(Some(HoldObstacle::Lasting(refusal.to_string()))),

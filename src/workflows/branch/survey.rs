@@ -268,7 +268,7 @@ impl Survey {
         }
 
         let Some(review) = Review::of(branch, live, &present.pods, &present.record) else { return Ok(None) };
-        let conditions = self.conditions(session, &present, live, &review).await?;
+        let conditions = self.conditions(session, &present, live, &review, source).await?;
         Ok(Some(review.under(conditions)))
     }
 
@@ -278,6 +278,7 @@ impl Survey {
         present: &WorkloadState,
         live: &WorkloadView,
         review: &Review,
+        source: &BranchSource,
     ) -> CommandResult<Conditions> {
         let WorkloadState { record, pods, standing, .. } = present;
         let mut conditions = Conditions::default();
@@ -287,7 +288,7 @@ impl Survey {
             conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
         }
         conditions.obstacle =
-            Box::pin(hold::obstacle(session, present, review, self.gate, self.allow_unhealthy)).await?;
+            Box::pin(hold::obstacle(session, present, review, &source.after, self.gate, self.allow_unhealthy)).await?;
         let values = review.values_to_admit();
         if self.asks_admission && !values.is_empty() {
             let change = TemplateChange::new(live, pods, standing, &values);

@@ -31,6 +31,8 @@ pub(super) struct AdoptionProgress {
     pub has_failed: bool,
     /// A stop that is deferred until the workload is released.
     pub deferred_stop: Option<StopReason>,
+    /// A manifest that came now would replace pods, so nothing may invite a sync yet.
+    pub is_deploy_blocked: bool,
     /// When the template got the values.
     pub adopted_at: Option<ConnectedInstant>,
     pub new_pods: NewPods,
@@ -51,6 +53,7 @@ pub(super) struct AdoptionProgress {
 impl Rollout {
     /// Advances the adoption after the last step.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        self.adopting.is_deploy_blocked = observation.is_deploy_blocked;
         if self.adopting.new_pods.are_restoring() {
             return self.finish_giving_up(observation, out);
         }

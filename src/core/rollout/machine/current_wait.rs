@@ -86,8 +86,11 @@ pub(super) fn current_wait(
 }
 
 fn template_wait(rollout: &Rollout, since: Timestamp) -> WaitingOn {
+    let is_preparing = rollout.run.preparation().is_some() && rollout.adopting.is_deploy_blocked;
     match &rollout.run.adoption {
-        Some(AdoptionState::InProgress(adoption)) if adoption.manifest_deadline.is_some() && !adoption.is_undo => {
+        Some(AdoptionState::InProgress(adoption))
+            if adoption.manifest_deadline.is_some() && !adoption.is_undo && !is_preparing =>
+        {
             WaitingOn { reason: WaitReason::Deploy, since, until: adoption.manifest_deadline }
         }
         _ => WaitingOn { reason: WaitReason::Template, since, until: None },

@@ -371,6 +371,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
     fn observation(&self, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
         let other_runs = self.runner.in_flight.map(|in_flight| in_flight.others(&self.reference));
         Observation {
+            is_deploy_blocked: !self.runner.deploy_gate.is_ready(),
             connected_now: self.connected_clock.now(),
             responses,
             outage: self.outage().cloned(),

@@ -83,7 +83,7 @@ pub(crate) struct BranchSource {
     pub build_changes: Arc<BuildChanges>,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
     before: Value,
-    after: Value,
+    pub after: Value,
 }
 
 impl BranchReader {

@@ -10,6 +10,7 @@
 
 mod revision;
 mod step;
+mod units;
 
 pub use self::revision::ControllerRevision;
 pub(crate) use self::revision::unused_revision;

@@ -102,3 +102,16 @@ fn a_daemon_set_that_can_be_held_is_not_prepared() {
     snapshot.workload["metadata"]["managedFields"] = json!([]);
     assert_eq!(planned(&snapshot).preparation, None);
 }
+
+#[rstest]
+#[case::other_binary_unit(json!("1024Mi"), "1Gi", false)]
+#[case::decimal(json!("500M"), "500M", false)]
+#[case::bytes(json!(134_217_728), "128Mi", true)]
+#[case::fraction_of_a_byte(json!("1.2Gi"), "1288490189", true)]
+fn a_unit_that_the_revision_lacks_is_foreseen(#[case] written: Value, #[case] amount: &str, #[case] want: bool) {
+    let snapshot = daemon_set();
+    let mut manifest = snapshot.workload.clone();
+    manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["memory"] = written;
+    let changes = containers(&[("app", &format!("requests.memory={amount}"))]);
+    assert_eq!(snapshot.unexpected_unit(&manifest, &changes).is_some(), want);
+}

@@ -274,7 +274,7 @@ impl Rollout {
             let others = wanted.saturating_sub(kept.count() as u64);
             if others > 0 {
                 out.warn(format!(
-                    "a normal rollout updates {others} of its {wanted} pods, which were not prepared for the manifest"
+                    "{others} of its {wanted} nodes had no prepared pod, so a rolling update replaces any pod there"
                 ));
                 self.adopting.has_replaced_pod = true;
             }
