@@ -1,13 +1,13 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example record_svg -- docs/run.svg 80 26 'memory requests' kubectl-kapr demo --scenario recommend
+//!     cargo run --example record_svg -- docs/run.svg 80 30 '[y/N]' examples/picture.sh
 //!
-//! The README's animation is recorded this way. It starts at the first screen that has the given text.
+//! The README's animation is recorded this way. It starts at the first screen that has the given prompt, which it confirms.
 
 use std::error::Error;
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use vt100::{Cell, Color, Parser, Screen};
 
 const MIN_FRAME_DURATION: Duration = Duration::from_millis(900);
 /// Of the first and the last frame.
-const RESULT_DURATION: Duration = Duration::from_secs(7);
+const RESULT_DURATION: Duration = Duration::from_secs(5);
 /// Cell size and margin, in pixels.
 const CELL_WIDTH: f32 = 8.4;
 const CELL_HEIGHT: f32 = 18.0;
@@ -57,13 +57,14 @@ fn open_terminal(_: u16, _: u16) -> Result<PseudoTerminal, Box<dyn Error>> {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
-    let (Some(file), Some(columns), Some(rows), Some(first_text), Some(program)) =
+    let (Some(file), Some(columns), Some(rows), Some(prompt), Some(program)) =
         (args.next(), args.next(), args.next(), args.next(), args.next())
     else {
-        return Err("usage: record_svg FILE COLUMNS ROWS FIRST_TEXT COMMAND…".into());
+        return Err("usage: record_svg FILE COLUMNS ROWS PROMPT COMMAND…".into());
     };
     let (columns, rows) = (columns.parse()?, rows.parse()?);
     let PseudoTerminal { master: mut reader, slave } = open_terminal(columns, rows)?;
+    let mut keyboard = reader.try_clone()?;
     let (sender, output) = channel();
     std::thread::spawn(move || {
         let mut bytes = [0; 4096];
@@ -77,13 +78,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         .args(args)
         .env("TERM", "xterm-256color")
         .env_remove("CI")
+        .env_remove("NO_COLOR")
         .stdin(slave.try_clone()?)
         .stdout(slave.try_clone()?)
         .stderr(slave)
         .spawn()?;
     let scrollback_lines = 0;
     let terminal = Parser::new(rows, columns, scrollback_lines);
-    let terminal = skip_until(&first_text, &output, terminal)?;
+    let terminal = skip_until(&prompt, &output, terminal)?;
+    keyboard.write_all(b"y\n")?;
     let frames = record(&output, terminal, || child.try_wait().is_ok_and(|status| status.is_some()));
     std::fs::write(file, animated_svg(&frames, columns, rows)?)?;
     Ok(())

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# The session of the README's picture, on the sandbox. record_svg.rs has the command that records it.
+set -euo pipefail
+scratch=$(mktemp -d)
+export KUBECONFIG=$scratch/kubeconfig
+kubectl-kapr sandbox --write-kubeconfig "$KUBECONFIG" >/dev/null 2>&1 &
+sandbox=$!
+trap 'kill "$sandbox"; rm -rf "$scratch"' EXIT
+for _ in {1..100}; do [ -s "$KUBECONFIG" ] || sleep 0.2; done
+kubectl wait pods -n shop -l app=api --for=condition=Ready --timeout=1m >/dev/null
+
+show() {
+  printf '\e[1;32m$\e[0m \e[1m%s\e[0m\n' "$1"
+  eval "$1"
+}
+
+show 'kubectl kapr rollout deployment/api -n shop --requests=cpu=250m \
+    --persist=adopt --pause 2s --min-ready 1s'
+show 'kubectl get pods -n shop -l app=api'
