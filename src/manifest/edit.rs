@@ -51,12 +51,13 @@ pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
     Ok(current)
 }
 
-/// A quantity in millicores or bytes.
+/// A quantity in millicores or bytes. A fraction of a byte is dropped, as in the view of a template, so that a manifest
+/// with `1.2Gi` equals the template that it has made.
 pub(crate) fn parse_quantity(key: ResourceKey, text: &str) -> Option<u64> {
     if key.is_cpu() {
         Millicores::parse(text).ok().map(Millicores::get)
     } else {
-        Bytes::parse(text).ok().map(Bytes::get)
+        Bytes::parse_floor(text).ok().map(|(bytes, _)| bytes.get())
     }
 }
 

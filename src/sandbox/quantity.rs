@@ -99,8 +99,9 @@ fn split_suffix(text: &str) -> Option<(&str, &str)> {
 }
 
 fn format_binary(value: i128) -> String {
-    let mut units = (value + NANOS_PER_UNIT - 1).div_euclid(NANOS_PER_UNIT);
-    if units.abs() < 1024 {
+    let mut units = value / NANOS_PER_UNIT;
+    let has_fraction = value % NANOS_PER_UNIT != 0;
+    if has_fraction || units.abs() < 1024 {
         return format_decimal(value);
     }
     let mut suffix_index = 0;
@@ -146,6 +147,7 @@ mod tests {
             ("1500m", "1500m"),
             ("0.1", "100m"),
             ("1.5Gi", "1536Mi"),
+            ("1.2Gi", "1288490188800m"),
             ("1024Ki", "1Mi"),
             ("1e3", "1e3"),
             ("12e-1", "1200e-3"),

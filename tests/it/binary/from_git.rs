@@ -83,6 +83,19 @@ async fn a_hotfix_makes_the_branch_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_amount_with_a_fraction_of_a_byte_does_not_make_the_branch_stale() {
+    let team = Team::start().await;
+    edit(&team, "memory: 128Mi", "memory: 0.12Gi");
+    team.cluster.sandbox.apply_yaml(&team.tree.text("web.yaml")).await.unwrap();
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    edit(&team, "memory: 0.12Gi", "memory: 120Mi");
+
+    let plan = team.kapr("plan -n shop --from git", 0);
+
+    assert!(plan.contains("120Mi") && !plan.contains("stale"), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn values_that_were_rolled_back_by_hand_need_allow() {
     let team = with_branch().await;
     team.kapr(&rollout(), 0);

@@ -107,7 +107,7 @@ fn a_daemon_set_that_can_be_held_is_not_prepared() {
 #[case::other_binary_unit(json!("1024Mi"), "1Gi", false)]
 #[case::decimal(json!("500M"), "500M", false)]
 #[case::bytes(json!(134_217_728), "128Mi", true)]
-#[case::fraction_of_a_byte(json!("1.2Gi"), "1288490189", true)]
+#[case::fraction_of_a_byte(json!("1.2Gi"), "1288490188", true)]
 fn a_unit_that_the_revision_lacks_is_foreseen(#[case] written: Value, #[case] amount: &str, #[case] want: bool) {
     let snapshot = daemon_set();
     let mut manifest = snapshot.workload.clone();
