@@ -80,6 +80,10 @@ impl Candidate {
         if !options.overcommit_memory && self.can_overcommit() {
             alternatives.overcommit_memory = delta_with(self, Options { overcommit_memory: true, ..options });
         }
+        // An equal target would remove the same pods.
+        if draft.loses_pods {
+            return alternatives;
+        }
         for hpa in self.hpas() {
             for target in &hpa.targets {
                 let Some(equal) = target.as_average_value(&self.pods) else { continue };

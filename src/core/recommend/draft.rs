@@ -200,6 +200,7 @@ impl Candidate {
         }
         draft.sidecars = self.recommend_sidecars(sidecars, &sizings, summaries, constraints);
         self.bound_by_autoscalers(&mut sizings, summaries, constraints);
+        draft.loses_pods = sizings.values().any(|sizing| sizing.loses_pods);
         for (name, sizing) in &sizings {
             draft.containers.push(self.recommend_container(name, sizing, &mut draft.notes));
         }

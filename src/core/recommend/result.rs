@@ -47,6 +47,8 @@ pub struct WorkloadRecommendation {
     pub(super) oom_kills: Vec<(String, String)>,
     /// Validated values that the pods have, and the template does not yet.
     pub(super) unadopted: ContainerResources,
+    /// An increase lets an HPA remove pods, so the history understates what each pod will use.
+    pub(super) loses_pods: bool,
     /// The requests of all pods.
     pub requested: Amounts,
     /// Nothing counts as freed before [`Self::verified`].
@@ -127,6 +129,7 @@ impl WorkloadRecommendation {
             notes: Vec::new(),
             oom_kills: Vec::new(),
             unadopted: ContainerResources::new(),
+            loses_pods: false,
             requested,
             balance: Balance::unexamined(requested),
             requests_delta: RequestsDelta::default(),

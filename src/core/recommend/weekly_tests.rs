@@ -205,4 +205,5 @@ fn no_decrease_follows_an_increase_that_removes_pods(#[case] days: u32, #[case] 
     fixture.now += DAY * days;
 
     assert_eq!(fixture.values(), if is_lowered { "requests.cpu=120m" } else { "" });
+    assert!(fixture.draft().alternatives.hpa_targets.iter().all(|target| target.frees.millicores == 0));
 }
