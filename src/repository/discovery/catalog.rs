@@ -357,7 +357,9 @@ impl Catalog {
     /// The directories of the charts whose `Chart.yaml` satisfies `is_match`.
     pub(crate) fn charts(&self, is_match: impl Fn(&Value) -> bool) -> Vec<&str> {
         let charts = self.files.texts().filter(|(file, _)| base_name(file) == "Chart.yaml");
-        charts.filter(|(_, text)| json_documents(text).iter().any(&is_match)).map(|(file, _)| folder(file)).collect()
+        let snapshot = Snapshot { files: &self.files, edits: &Edits::new() };
+        let matching = charts.filter(|(file, _)| snapshot.cached_documents(file).iter().any(&is_match));
+        matching.map(|(file, _)| folder(file)).collect()
     }
 }
 

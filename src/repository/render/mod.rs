@@ -115,11 +115,10 @@ impl Renderer {
     /// The inputs in order, followed by the patch files that the snapshot's edits create beside their kustomizations.
     pub(crate) fn input_files(&self, snapshot: Snapshot<'_>, build: &Build) -> Vec<String> {
         let inputs = self.inputs(snapshot.files, build);
-        let is_new_patch = |file: &&String| {
-            let kustomization = snapshot.files.kustomization(folder(file));
-            !snapshot.files.has(file) && kustomization.is_some_and(|file| inputs.files.contains(&file))
-        };
-        inputs.ordered.iter().chain(snapshot.edits.keys().filter(is_new_patch)).cloned().collect()
+        let new_files = snapshot.edits.keys().filter(|file| !snapshot.files.has(file));
+        let new_patches = new_files
+            .filter(|file| snapshot.files.kustomization(folder(file)).is_some_and(|file| inputs.files.contains(&file)));
+        inputs.ordered.iter().chain(new_patches).cloned().collect()
     }
 
     /// Renders a build. `release`: the installed Helm release, if it is readable.
