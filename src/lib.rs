@@ -57,8 +57,7 @@ fn run() -> ExitCode {
         Err(error) => return cannot_start(&error),
     };
     let code = runtime.block_on(commands::run(std::env::args_os().collect(), Arc::new(ProcessEnvironment)));
-    // Do not wait for abandoned requests.
-    runtime.shutdown_background();
+    cli::environment::shut_down(runtime);
     ExitCode::from(code)
 }
 

@@ -69,8 +69,10 @@ impl Repository {
             };
             let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(sources.len());
             std::thread::scope(|scope| {
-                for _ in 0..threads {
-                    scope.spawn(work);
+                // A dropped handle detaches its thread, which can crash glibc if the thread is just exiting.
+                let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+                for worker in workers {
+                    worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
                 }
             });
         });

@@ -131,7 +131,7 @@ fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) 
     };
     let response = runtime.block_on(async { tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await });
     // Do not wait for a credential plugin that is still running.
-    runtime.shutdown_background();
+    environment::shut_down(runtime);
     response.unwrap_or_default()
 }
 

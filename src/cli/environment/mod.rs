@@ -6,6 +6,7 @@
 mod process;
 #[cfg(unix)]
 mod recording;
+mod shutdown;
 pub(crate) mod signals;
 mod windows_home;
 
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 
 pub use self::process::ProcessEnvironment;
+pub(crate) use self::shutdown::shut_down;
 use self::signals::Signals;
 use super::environment;
 use crate::clock::Clock;
