@@ -209,6 +209,7 @@ impl<'a> EditedFile<'a> {
                 let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
                 let action = reference.action(text, statement, *route == Route::Ancestor);
                 let is_literal = is_literal(statement, reference);
+                let is_redirected = statement.words[..index].last().is_some_and(|word| word == ">");
                 let usage = match action {
                     Action::Checks => continue,
                     Action::Deploys => {
@@ -226,6 +227,8 @@ impl<'a> EditedFile<'a> {
                             Usage::MayWrite
                         }
                     }
+                    // A redirection cannot write a directory, so the name of its file is unknown.
+                    Action::Writes if is_redirected && *route != Route::File => Usage::MayWrite,
                     Action::Writes if certainty == Match::Certain => Usage::Writes,
                     Action::Scaffolds if is_owned && certainty == Match::Certain => Usage::Writes,
                     Action::Amends if certainty == Match::Certain && self.is_copied_into(statement, index, path) => {

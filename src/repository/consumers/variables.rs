@@ -54,10 +54,20 @@ pub(super) fn definition(lines: &[String], is_makefile: bool) -> Option<(String,
         items.flat_map(list).collect()
     } else if value.starts_with(['[', '(']) {
         list(value)
+    } else if let Some(first) = word_before_next_command(value) {
+        // `NAME=""; FORCE=0` only declares a name that the script's arguments fill in.
+        if first.is_empty() { Vec::new() } else { vec![first] }
     } else {
         vec![value.trim_end_matches(';').replace(['"', '\''], "")]
     };
     (!values.is_empty()).then(|| (name.to_owned(), values))
+}
+
+/// The unquoted `web` of `"web"; FORCE=0`. `None` if the semicolon is part of the value.
+fn word_before_next_command(value: &str) -> Option<String> {
+    let (first, _) = value.split_once("; ").filter(|(first, _)| !first.contains(['(', '`']))?;
+    let [word] = <[String; 1]>::try_from(shlex::split(first)?).ok()?;
+    Some(word)
 }
 
 fn is_parameter(name: &str) -> bool {

@@ -18,6 +18,8 @@ static VARIABLE: LazyLock<Regex> =
 pub(crate) struct ScriptOutputs {
     /// Files and directories. `*/NAME` is a file in a computed directory.
     paths: BTreeMap<String, String>,
+    /// Those that follow an output flag. A `>` writes only a file, so before a directory it is part of a message.
+    directories: BTreeMap<String, String>,
     /// Paths with a computed part.
     patterns: Vec<(Regex, String)>,
 }
@@ -26,32 +28,33 @@ impl ScriptOutputs {
     /// `scripts`: the name and text of each.
     pub(crate) fn scan<'a>(scripts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let (mut paths, mut patterns) = (BTreeMap::new(), Vec::new());
+        let mut directories = BTreeMap::new();
         for (script, text) in scripts.filter(|(file, text)| is_shell(file, text)) {
             for (number, line) in text.lines().enumerate() {
                 // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
                 if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
                     continue;
                 }
-                // The script may run in the root or in its own directory.
-                let written =
-                    output_paths(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
-                let (computed, fixed) = written.flatten().partition::<Vec<_>, _>(|path| path.contains('*'));
+                let written = resolve(script, output_paths(line));
+                let (computed, fixed) = written.partition::<Vec<_>, _>(|path| path.contains('*'));
                 let written =
                     fixed.into_iter().chain(name_in_computed_directory(line, text).map(|name| child("*", name)));
                 let location = || format!("line {} of {script}", number + 1);
                 paths.extend(written.map(|path| (path, location())));
+                let after_flags = output_paths(&line.replace('>', " "));
+                directories.extend(resolve(script, after_flags).map(|path| (path, location())));
                 let computed = computed.iter().filter_map(|path| computed_path_pattern(path));
                 patterns.extend(computed.chain(computed_name_pattern(line)).map(|pattern| (pattern, location())));
             }
         }
         // Output to the root directory says nothing about any one file.
-        paths.remove("");
-        Self { paths, patterns }
+        directories.remove("");
+        Self { paths, directories, patterns }
     }
 
     /// The command that appears to generate a file, by its literal path or that of a directory.
     pub(crate) fn generator_of(&self, file: &str) -> Option<String> {
-        [file].into_iter().chain(ancestors(file)).find_map(|path| self.paths.get(path)).cloned()
+        self.paths.get(file).or_else(|| ancestors(file).find_map(|path| self.directories.get(path))).cloned()
     }
 
     /// A command whose output path has a variable, and may stand for the file.
@@ -61,6 +64,11 @@ impl ScriptOutputs {
         let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
         by_name.or_else(by_pattern).cloned()
     }
+}
+
+/// The paths from the root. A script may run in the root or in its own directory.
+fn resolve(script: &str, paths: Vec<String>) -> impl Iterator<Item = String> {
+    paths.into_iter().flat_map(move |path| [join("", &path), join(folder(script), &path)]).flatten()
 }
 
 /// The tool that has left its mark in or beside a file that it generated.
