@@ -15,6 +15,12 @@ pub(crate) async fn annotations(client: &Client, name: &str) -> Result<TeamAnnot
     Ok(team_annotations(Holder::Namespace, &namespace.metadata))
 }
 
+/// False if the namespace cannot be read.
+pub(crate) async fn is_terminating(client: &Client, name: &str) -> bool {
+    let namespace = Api::<Namespace>::all(client.clone()).get(name).await;
+    namespace.is_ok_and(|namespace| namespace.metadata.deletion_timestamp.is_some())
+}
+
 /// `None` if the user may not list them.
 pub(crate) async fn list(client: &Client) -> Result<Option<Vec<String>>, ClusterError> {
     let listed = Api::<Namespace>::all(client.clone()).list_metadata(&ListParams::default()).await;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
+use crate::cluster::resources::namespaces;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, from_git, hint};
@@ -250,7 +251,18 @@ async fn recorded_elsewhere(
     for watched in others.iter_mut().filter(|watched| !watched.is_synced()) {
         watched.forecast = None;
     }
-    Ok(others)
+    Ok(outside_terminating_namespaces(session, others).await)
+}
+
+/// A workload that is about to be deleted has no values to lose.
+async fn outside_terminating_namespaces(session: &Session, mut workloads: Vec<Watched>) -> Vec<Watched> {
+    let names: BTreeSet<_> = workloads.iter().map(|watched| watched.live.reference.namespace.clone()).collect();
+    for name in names {
+        if namespaces::is_terminating(&session.connection.read, &name).await {
+            workloads.retain(|watched| watched.live.reference.namespace != name);
+        }
+    }
+    workloads
 }
 
 /// Those of the checkout's commits, newest first, and then those of the files. Only `-f` has any.
