@@ -62,19 +62,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::workload::WorkloadKind::{self, DaemonSet, Deployment, StatefulSet};
-    use crate::core::rollout::adopt::preparation::DaemonSetFacts;
     use crate::core::testing::workload;
-
-    fn snapshot(kind: WorkloadKind, workload: Value) -> WorkloadSnapshot {
-        WorkloadSnapshot {
-            kind,
-            workload,
-            replica_sets: Vec::new(),
-            update_revision: None,
-            pods: Vec::new(),
-            daemon_set: DaemonSetFacts::default(),
-        }
-    }
 
     fn partitioned() -> Value {
         json!({"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}})
@@ -94,7 +82,8 @@ mod tests {
         #[case] spec: Option<Value>,
         #[case] want: &str,
     ) {
-        let (live, manifest) = (snapshot(kind, json!({"spec": partitioned()})), spec.map(|spec| json!({"spec": spec})));
+        let (live, manifest) =
+            (WorkloadSnapshot::new(kind, json!({"spec": partitioned()})), spec.map(|spec| json!({"spec": spec})));
         let verdict = match check_chart(&live, &WorkloadRef { kind, ..workload("").reference }, manifest.as_ref()) {
             Err(_) => "refused",
             Ok(Some(_)) => "warning",
@@ -115,7 +104,8 @@ mod tests {
         #[case] want: bool,
     ) {
         let meta = json!({"managedFields": [{"manager": manager, "operation": operation}]});
-        let live = snapshot(DaemonSet, json!({"metadata": meta, "spec": {"updateStrategy": {"type": strategy}}}));
+        let live =
+            WorkloadSnapshot::new(DaemonSet, json!({"metadata": meta, "spec": {"updateStrategy": {"type": strategy}}}));
         assert_eq!(may_end_hold(&live), want);
     }
 }
