@@ -57,10 +57,18 @@ pub(super) fn definition(lines: &[String], is_makefile: bool) -> Option<(String,
     } else if let Some(first) = word_before_next_command(value) {
         // `NAME=""; FORCE=0` only declares a name that the script's arguments fill in.
         if first.is_empty() { Vec::new() } else { vec![first] }
+    } else if value.trim_matches(['"', '\'']).is_empty() && is_assigned_inside_a_line(name, &lines[1..]) {
+        Vec::new()
     } else {
         vec![value.trim_end_matches(';').replace(['"', '\''], "")]
     };
     (!values.is_empty()).then(|| (name.to_owned(), values))
+}
+
+/// As in `--name) NAME=$2;;`. Such an assignment is not read, so the value is unknown.
+fn is_assigned_inside_a_line(name: &str, lines: &[String]) -> bool {
+    let assignment = format!(" {name}=");
+    lines.iter().any(|line| line.trim_start().contains(&assignment))
 }
 
 /// The unquoted `web` of `"web"; FORCE=0`. `None` if the semicolon is part of the value.

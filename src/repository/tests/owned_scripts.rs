@@ -42,6 +42,7 @@ fn a_redirection_never_writes_a_whole_directory(#[case] script: &str) {
 #[case::output_flag("to=\"$top/apps/$1/$2.yaml\"\n./tool --output-file-template \"$to\"\n")]
 #[case::unknown_directory("./tool > \"$OUT/web.yaml\"\n")]
 #[case::name_from_an_option("NAME=\"\"; FORCE=0\n./tool > \"apps/prod/$NAME.yaml\"\n")]
+#[case::name_from_a_case("NAME=\"\"\ncase $1 in\n  -a) NAME=$2;;\nesac\n./tool > \"apps/prod/$NAME.yaml\"\n")]
 #[case::name_that_starts_empty("NAME=\"\"\n./tool > \"apps/prod/$NAME\"\n")]
 fn a_write_through_a_variable_makes_the_edit_not_verified(#[case] script: &str) {
     let mut tree = tree(script);
