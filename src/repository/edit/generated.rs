@@ -18,7 +18,7 @@ static VARIABLE: LazyLock<Regex> =
 pub(crate) struct ScriptOutputs {
     /// Files and directories. `*/NAME` is a file in a computed directory.
     paths: BTreeMap<String, String>,
-    /// Those that follow an output flag. A `>` writes only a file, so before a directory it is part of a message.
+    /// The paths after a generator's output flag. Unlike the target of a `>`, they may be directories.
     directories: BTreeMap<String, String>,
     /// Paths with a computed part.
     patterns: Vec<(Regex, String)>,
@@ -41,8 +41,10 @@ impl ScriptOutputs {
                     fixed.into_iter().chain(name_in_computed_directory(line, text).map(|name| child("*", name)));
                 let location = || format!("line {} of {script}", number + 1);
                 paths.extend(written.map(|path| (path, location())));
-                let after_flags = output_paths(&line.replace('>', " "));
-                directories.extend(resolve(script, after_flags).map(|path| (path, location())));
+                if runs_generator(line) {
+                    let after_flags = output_paths(&line.replace('>', " "));
+                    directories.extend(resolve(script, after_flags).map(|path| (path, location())));
+                }
                 let computed = computed.iter().filter_map(|path| computed_path_pattern(path));
                 patterns.extend(computed.chain(computed_name_pattern(line)).map(|pattern| (pattern, location())));
             }
