@@ -36,7 +36,6 @@ mod tests {
 
     use super::*;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::rollout::adopt::preparation::DaemonSetFacts;
 
     #[rstest]
     #[case::values_stay_owned(
@@ -49,14 +48,7 @@ mod tests {
         let entry = |manager, spec| json!({"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": spec}});
         let entries = [entry("helm", json!({"f:updateStrategy": {}})), entry("kapr", owned)];
         let workload = json!({"metadata": {"resourceVersion": "7", "managedFields": entries}});
-        let snapshot = WorkloadSnapshot {
-            kind: WorkloadKind::DaemonSet,
-            workload,
-            replica_sets: Vec::new(),
-            update_revision: None,
-            pods: Vec::new(),
-            daemon_set: DaemonSetFacts::default(),
-        };
+        let snapshot = WorkloadSnapshot::new(WorkloadKind::DaemonSet, workload);
         let want = want.map(|operation| AdoptionWrite::Workload(with_resource_version(&json!("7"), vec![operation])));
         assert_eq!(disown_strategy(&snapshot, "kapr"), want);
     }
