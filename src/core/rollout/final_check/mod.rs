@@ -297,15 +297,18 @@ impl<'a> Live<'a> {
         self.pods.iter().any(|pod| self.is_due(pod)) || uses_template && (self.pods.len() as u64) < workload.replicas
     }
 
-    /// Whether the controller will replace the pod.
-    /// Whether a changed template has replaced any of the `earlier` pods, or is about to.
+    /// Whether a changed template has replaced any of the `earlier` pods, or is about to. A scale-down replaces none.
     pub(crate) fn is_replacing(&self, earlier: &[PodView]) -> bool {
-        let is_gone = |old: &PodView| old.is_live() && self.pods.iter().all(|pod| pod.uid != old.uid || !pod.is_live());
+        let earlier = earlier.iter().filter(|pod| pod.is_live()).collect::<Vec<_>>();
+        let kept = self.pods.iter().filter(|pod| pod.is_live() && earlier.iter().any(|old| old.uid == pod.uid));
+        let has_lost_pods = (kept.count() as u64) < self.workload.replicas.min(earlier.len() as u64);
+
         // The controller has not named the new template yet.
         let is_unobserved = self.workload.template_hash.is_none() && !self.workload.is_paused;
-        earlier.iter().any(is_gone) || self.pods.iter().any(|pod| is_unobserved || self.is_due(pod))
+        has_lost_pods || self.pods.iter().any(|pod| is_unobserved || self.is_due(pod))
     }
 
+    /// Whether the controller will replace the pod.
     fn is_due(&self, pod: &PodView) -> bool {
         self.workload.update_scope.includes(&pod.name) && has_older_template(pod, self.workload.current_template())
     }
