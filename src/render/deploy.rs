@@ -39,7 +39,7 @@ pub(crate) fn harm(
 
     if !findings.lost.is_empty() {
         let lowered = Lowering::list(&findings.lost);
-        parts.push(format!("the manifest takes away an increase that git never had, and lowers {lowered}"));
+        parts.push(format!("the manifest takes away an increase that git does not have, and lowers {lowered}"));
         let is_validated = |one: &Lowering| {
             record.all_runs().iter().any(|run| run.is_validated() && run.started.target.amount(&one.slot) == one.old)
         };

@@ -58,9 +58,10 @@ impl Git {
 
     /// The commits since this second that may have changed a request or limit in these files, also under an earlier name.
     /// Newest first, and at most `limit`. Merges are represented by the commits that they bring in. The oldest commit
-    /// does not count: in a shallow clone, it stands for all earlier ones.
+    /// does not count: in a shallow clone, it stands for all earlier ones. The commits of `tip` count beside those of `HEAD`.
     pub(crate) async fn resource_commits(
         &self,
+        tip: &str,
         files: &BTreeSet<String>,
         since: Timestamp,
         limit: usize,
@@ -81,6 +82,7 @@ impl Git {
             &since,
             "--ignore-missing",
             "HEAD",
+            tip,
         ];
         let log = self.run("log", &options, files.iter().map(String::as_str), "").await?;
         Ok(log.lines().filter_map(parse_commit).collect())

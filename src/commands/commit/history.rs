@@ -57,7 +57,7 @@ impl Chooser<'_> {
     ) -> CommandResult<SourceHistory> {
         let placement = &item.placement;
         let files = placement.inputs.iter().chain(placement.original_files.keys()).cloned().collect();
-        let mut commits = self.git.resource_commits(&files, since, MAX_COMMITS + 1).await?;
+        let mut commits = self.git.resource_commits("HEAD", &files, since, MAX_COMMITS + 1).await?;
         if commits.len() > MAX_COMMITS {
             commits.truncate(MAX_COMMITS);
             present.warn([format!("only the last {MAX_COMMITS} changes of its source were checked for a revert")]);

@@ -9,6 +9,7 @@
 //! | 50m, validated | 50m | none |
 //! | 100m, after a rollback of 50m | 50m | `rejected` |
 //! | 1Gi from kubectl, and git has 512Mi | 512Mi | `lost` |
+//! | 1Gi from kubectl, after git went from 1Gi to 512Mi | 512Mi | `lost` |
 //! | 1Gi, as git had | 512Mi | `decreases` |
 //!
 //! `adopt` compares before its command, with a render, and after it, with the live template. The gate compares too.
@@ -16,17 +17,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use jiff::Timestamp;
+
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::managed_by::ManagedBy;
-use crate::core::record::journal::Record;
+use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::{Direction, Standing};
 
 /// The values that a workload runs with.
 pub(crate) struct Running {
     values: BTreeMap<Slot, RunningValue>,
-    /// See `Standing::unpassed`.
+    /// See `Standing::barred`.
     rejected: Vec<Setting>,
     /// Its deploy leaves a value alone that no manifest sets. Flux removes those that kubectl has set.
     keeps_unset_values: bool,
@@ -41,6 +44,8 @@ struct RunningValue {
     by_default: Option<u64>,
     /// What the template had before its present amount, if a revision shows that.
     earlier: Option<u64>,
+    /// When the template last got its present amount, if a revision or a run shows that.
+    since: Option<Timestamp>,
     /// A run of `--from git` has brought the amount, so a branch has had it.
     is_from_branch: bool,
 }
@@ -97,19 +102,21 @@ impl Running {
                 let hotfix = by_hand.filter(|amount| Some(*amount) != in_template).max();
                 let as_validated = validated.amount(&slot).map(|amount| amount.max(hotfix.unwrap_or_default()));
                 let amount = as_validated.or_else(|| highest.unwrap_or(in_template));
-                let last_run = runs.iter().rfind(|run| amount.is_some() && run.started.target.amount(&slot) == amount);
+                let last_run = last_run_to(amount, &slot, &runs);
+                let by_run = last_run_to(in_template, &slot, &runs).and_then(|run| raised_at(run, &slot));
                 let value = RunningValue {
                     amount,
                     is_from_branch: last_run.is_some_and(|run| run.started.is_from_git()),
                     in_template,
                     by_default: pods.iter().find_map(|pod| amount_on(pod, &slot)).filter(|_| in_template.is_none()),
                     earlier: earlier_amount(workload, &slot),
+                    since: released_at(workload, &slot).max(by_run),
                 };
                 values.insert(slot, value);
             }
         }
         let keeps_unset_values = !matches!(workload.managed_by, Some(ManagedBy::Flux));
-        Self { values, rejected: standing.unpassed(record, &workload.template), keeps_unset_values }
+        Self { values, rejected: standing.barred(record, &workload.template), keeps_unset_values }
     }
 
     /// Whether a manifest that is pushed and not deployed yet could harm it.
@@ -123,6 +130,11 @@ impl Running {
         self.values
             .iter()
             .any(|(slot, value)| value.earlier.is_some() && is_cut(slot.key, value.in_template, value.earlier))
+    }
+
+    /// Whether the template has got its amount after this time. If git had given the amount up by then, it is a hotfix.
+    pub(crate) fn has_got_amount_after(&self, slot: &Slot, time: Timestamp) -> bool {
+        self.values.get(slot).is_some_and(|value| value.since > Some(time))
     }
 
     /// The template that results when `manifest` is applied after the `deployed` one.
@@ -188,6 +200,26 @@ fn amount_by_hand(pod: &PodView, slot: &Slot, all: &[&PodView]) -> Option<u64> {
 fn earlier_amount(workload: &WorkloadView, slot: &Slot) -> Option<u64> {
     let mut amounts = workload.revisions.iter().flatten().rev().map(|revision| revision.template.given(slot));
     amounts.find(|amount| *amount != workload.template.given(slot))?
+}
+
+/// The last run to this amount, unless a later run has validated another one.
+fn last_run_to<'a>(amount: Option<u64>, slot: &Slot, runs: &'a [RunSummary]) -> Option<&'a RunSummary> {
+    let mut of_slot = runs.iter().filter(|run| run.started.target.amount(slot).is_some());
+    let last = of_slot.rfind(|run| run.is_validated() || run.started.target.amount(slot) == amount)?;
+    (last.started.target.amount(slot) == amount).then_some(last)
+}
+
+/// An adoption edits the current revision, so only its run dates the increase. Git has whole seconds.
+fn raised_at(run: &RunSummary, slot: &Slot) -> Option<Timestamp> {
+    let is_raise = is_cut(slot.key, run.started.target.amount(slot), run.started.template.given(slot));
+    Timestamp::from_second(run.at.as_second()).ok().filter(|_| is_raise && !run.started.is_from_git())
+}
+
+/// `None` if the workload was created with its present amount.
+fn released_at(workload: &WorkloadView, slot: &Slot) -> Option<Timestamp> {
+    let newest_first = workload.revisions.iter().flatten().rev();
+    let first = newest_first.take_while(|one| one.template.given(slot) == workload.template.given(slot)).last()?;
+    first.since.filter(|_| first.number > 1)
 }
 
 impl Lowering {

@@ -169,7 +169,11 @@ impl fmt::Display for Objection {
                 )
             }
             Self::LostIncrease(lost) => {
-                write!(f, "the merge takes away an increase that git never had, and lowers {}", Lowering::list(lost))
+                write!(
+                    f,
+                    "the merge takes away an increase that git does not have, and lowers {}",
+                    Lowering::list(lost)
+                )
             }
             Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),
             Self::Unhealthy { pods, .. } => f.write_str(&recheck::describe(pods).unwrap_or_default()),

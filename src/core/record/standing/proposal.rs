@@ -16,7 +16,8 @@
 use super::timeline::RejectionKind;
 use super::{Standing, lowered};
 use crate::core::model::resources::{ContainerResources, Setting};
-use crate::core::record::journal::Record;
+use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::run::cause::Cause;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ProposalVerdict {
@@ -32,8 +33,19 @@ impl Standing {
     /// The values that no deploy should bring: all of an unfinished run, and the cuts of each run that has ended without
     /// a pass, unless a later one has validated them. A raise that fails in place may well suit new pods.
     pub(crate) fn unpassed(&self, record: &Record, template: &ContainerResources) -> Vec<Setting> {
+        self.unpassed_among(record.all_runs(), record, template)
+    }
+
+    /// Like [`Self::unpassed`], without the values that `allow` has lifted.
+    pub(crate) fn barred(&self, record: &Record, template: &ContainerResources) -> Vec<Setting> {
+        let mut runs = record.all_runs();
+        runs.retain(|run| run.is_validated() || !is_allowed(run, record));
+        self.unpassed_among(runs, record, template)
+    }
+
+    fn unpassed_among(&self, runs: Vec<RunSummary>, record: &Record, template: &ContainerResources) -> Vec<Setting> {
         let mut values = Vec::new();
-        for run in record.all_runs() {
+        for run in runs {
             let target = &run.started.target;
             if run.is_validated() {
                 values.retain(|value| !target.has(value));
@@ -86,11 +98,26 @@ impl Standing {
     }
 }
 
+fn is_allowed(run: &RunSummary, record: &Record) -> bool {
+    if run.outcome.cause().is_some_and(Cause::denies_revision) {
+        return !record.compacted.denied.contains_key(run.started.revision.full());
+    }
+    record.compacted.allowed_runs.contains(&run.started.run)
+}
+
 #[cfg(test)]
 mod tests {
     use rstest::rstest;
 
     use super::super::timeline::story::Story;
+
+    #[rstest]
+    #[case::rolled_back("run 300, rollback", 1)]
+    #[case::allowed("run 300, rollback, allow 1", 0)]
+    fn allow_lifts_the_bar_on_a_value(#[case] events: &str, #[case] want: usize) {
+        let story = Story::of(events);
+        assert_eq!(story.standing().barred(&story.record, &story.workload.template).len(), want);
+    }
 
     /// The request starts at 1000m.
     #[rstest]

@@ -1,11 +1,11 @@
-//! Gives the comparison of a deploy what git knows: whether an amount in the template has ever come from a manifest.
+//! Gives the comparison of a deploy what git knows: whether an amount in the template has come from a manifest.
 
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
 use super::BranchReader;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::comparison::{Findings, GitPast, Lowering, Running};
 use crate::error::CommandResult;
@@ -30,19 +30,29 @@ impl BranchReader {
         }
         let Ok(query) = self.query(workload).await? else { return Ok(running.compare(template, None)) };
 
-        let mut manifest = query.applied_values().map(|applied| without_hotfixes(&applied, running, deployed));
-        let files = self.footprint(&self.head, &query).await?.files;
-        let commits = self.git.resource_commits(&files, Timestamp::UNIX_EPOCH, MAX_COMMITS).await?;
-        let mut commits = commits.iter();
-        loop {
-            let had = doubts.extract_if(.., |lost| {
-                manifest.as_ref().is_some_and(|values| {
-                    values.contains_key(&lost.slot.container) && values.given(&lost.slot) == lost.old
-                })
-            });
+        if let Some(applied) = query.applied_values() {
+            let applied = without_hotfixes(&applied, running, deployed);
+            let had = doubts.extract_if(.., |lost| has_amount(&applied, &lost.slot, lost.old));
             past.from_manifest.extend(had.map(|lost| lost.slot.clone()));
-            let Some(commit) = commits.next().filter(|_| !doubts.is_empty()) else { break };
-            manifest = Box::pin(self.values_at(workload, &commit.parent)).await?;
+        }
+
+        let files = self.footprint(&self.head, &query).await?.files;
+        let tip = self.deployed(&query).await?.map_or_else(|_| self.head.clone(), |known| known.branch.commit.clone());
+        for commit in self.git.resource_commits(&tip, &files, Timestamp::UNIX_EPOCH, MAX_COMMITS).await? {
+            if doubts.is_empty() {
+                break;
+            }
+            let before = Box::pin(self.values_at(workload, &commit.parent)).await?.unwrap_or_default();
+            if !doubts.iter().any(|lost| has_amount(&before, &lost.slot, lost.old)) {
+                continue;
+            }
+
+            let after = Box::pin(self.values_at(workload, &commit.id)).await?.unwrap_or_default();
+            let given_up = doubts.extract_if(.., |lost| {
+                has_amount(&before, &lost.slot, lost.old) && !has_amount(&after, &lost.slot, lost.old)
+            });
+            let undeployed = given_up.filter(|lost| !running.has_got_amount_after(&lost.slot, commit.committed_at));
+            past.from_manifest.extend(undeployed.map(|lost| lost.slot.clone()));
         }
         Ok(running.compare(template, Some(&past)))
     }
@@ -64,6 +74,10 @@ impl BranchReader {
         }
         Ok(())
     }
+}
+
+fn has_amount(manifest: &ContainerResources, slot: &Slot, amount: Option<u64>) -> bool {
+    manifest.contains_key(&slot.container) && manifest.given(slot) == amount
 }
 
 /// A flag of the deploy command, such as `helm --set`, may put an amount into each applied manifest. But an amount that has
