@@ -17,7 +17,7 @@ use super::selection::{reject_unhealthy, workload_label};
 use super::{admission, refusal};
 use crate::cli::session::read_concurrently;
 use crate::cli::ui::streams::{warn, write_stderr};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
@@ -25,6 +25,7 @@ use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::{Placement, PredictedRender};
+use crate::workflows::branch::{Chosen, Identity};
 use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::planner::Confirmation;
 use crate::workflows::validated_values::{WorkloadState, recommendation_of};
@@ -166,7 +167,14 @@ impl<'a> Planning<'a> {
         let takes_out = chooser.args.selection.from.is_some();
         let is_proposed = proposed.is_some_and(|proposed| proposed.of(&present.reference).is_some());
 
-        let no_edit = match Box::pin(choose(chooser, present, proposed)).await {
+        let choice = Box::pin(choose(chooser, present, proposed)).await;
+        if matches!(choice, Ok(Choice::Placed(_)))
+            && let Some(no_edit) = Box::pin(self.leave_out_namesake(&present.reference)).await?
+        {
+            return Ok(Err(no_edit));
+        }
+
+        let no_edit = match choice {
             Ok(Choice::Placed(item)) => match check_placed(chooser, present, proposed, &item) {
                 Ok(()) => {
                     let checked = Box::pin(check_edit(chooser, present, &self.items, *item)).await?;
@@ -196,6 +204,25 @@ impl<'a> Planning<'a> {
             Err(error) => return Err(error),
         };
         Ok(Err(no_edit))
+    }
+
+    /// A selection of several namespaces may have another team's workload, which only shares its name with a manifest.
+    async fn leave_out_namesake(&self, workload: &WorkloadRef) -> CommandResult<Option<NoEdit>> {
+        let Chooser { args, reader, .. } = *self.chooser;
+        let has_namespaces =
+            args.selection.all_namespaces || spans_namespaces(self.selected.iter().map(|present| &present.reference));
+        if self.is_named() || !has_namespaces {
+            return Ok(None);
+        }
+
+        Ok(match reader.identify(workload, &Chosen::default()).await? {
+            Identity::Certain => None,
+            Identity::Namesake => Some(NoEdit::LeftOut(Some("only its name matches a manifest".to_owned()))),
+            Identity::Ambiguous(problem) => {
+                let remedy = "to choose one, name it as NAMESPACE/TYPE/NAME, or set the namespace in the manifest";
+                Some(NoEdit::refused(CommandError::refused(problem.message).hint(remedy)))
+            }
+        })
     }
 
     fn report(self) -> Edits {

@@ -12,6 +12,7 @@
 mod chart_values;
 pub(crate) mod environments;
 mod guess;
+mod identity;
 pub(crate) mod lineage;
 pub(crate) mod objects;
 mod removal;

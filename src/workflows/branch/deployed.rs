@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use super::MAX_NAMES;
+use crate::core::base::name_list::name_list;
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
@@ -87,6 +89,14 @@ impl Problem {
 
     pub(super) fn of_owner(message: String) -> Self {
         Self { message, hint: format!("{USE_FILE}; `kubectl kapr check` shows whether you may read its owner") }
+    }
+
+    pub(super) fn of_namesakes(namespaces: &BTreeSet<&str>) -> Self {
+        let names = name_list(namespaces, MAX_NAMES);
+        Self {
+            message: format!("the manifest names no namespace, and several have a workload of that name ({names})"),
+            hint: "to choose one, pass -n NAMESPACE in place of -A, or set the namespace in the manifest".to_owned(),
+        }
     }
 
     pub(super) fn behind_upstream() -> Self {

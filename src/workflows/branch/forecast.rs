@@ -92,8 +92,8 @@ pub(crate) async fn workloads_in_reach(
     mut namespaces: BTreeSet<String>,
 ) -> CommandResult<BTreeSet<WorkloadRef>> {
     if let Some(reader) = reader {
-        let changed = Box::pin(reader.changed_namespaces(session, &namespaces)).await;
-        namespaces.extend(unless_stopped(session, "other namespaces", changed)?.unwrap_or_default());
+        let changed = Box::pin(reader.changed_namespaces(&namespaces)).await;
+        namespaces.extend(unless_stopped(session, "other namespaces", changed)?.unwrap_or_default().names);
     }
 
     let lists = namespaces.iter().map(async |namespace| {
@@ -103,37 +103,6 @@ pub(crate) async fn workloads_in_reach(
 }
 
 impl BranchReader {
-    /// Those besides the `known` ones.
-    async fn changed_namespaces(&self, session: &Session, known: &BTreeSet<String>) -> CommandResult<BTreeSet<String>> {
-        let Some(deployed) = self.default_deployed().await?.filter(|deployed| !deployed.changed.is_empty()) else {
-            return Ok(BTreeSet::new());
-        };
-        let changed = self.changed_objects(&deployed).await?;
-        let mut namespaces = changed.keys().filter_map(|object| object.namespace.clone()).collect::<BTreeSet<_>>();
-        if !changed.is_empty() && changed.keys().all(|object| object.namespace.is_some()) {
-            return Ok(namespaces);
-        }
-
-        // An owner or the deploy command places the others. A role for one namespace need not list them.
-        let mut others = match session.list_workloads(None, "").await {
-            Err(error) if error.is_forbidden() => return Ok(namespaces),
-            listed => listed?,
-        };
-        others.retain(|workload| {
-            let may_be_changed = changed.is_empty() || changed.keys().any(|object| object.may_be(workload));
-            may_be_changed && !known.contains(&workload.namespace)
-        });
-        read_sources_ahead(session, &others).await;
-        for workload in others {
-            if !namespaces.contains(&workload.namespace)
-                && matches!(Box::pin(self.read(&workload, false)).await?, Reading::Read(_))
-            {
-                namespaces.insert(workload.namespace);
-            }
-        }
-        Ok(namespaces)
-    }
-
     /// Renders in turn, because sources share their renders. `wanted` are rendered even if the checkout leaves them alone.
     pub(crate) async fn forecast_all(
         &self,

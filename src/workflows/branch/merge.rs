@@ -75,7 +75,7 @@ pub(crate) async fn check(
     let mut still_held = find_still_held(&records, &survey);
     still_held.retain(|one| !to_hold.contains(&one.workload));
 
-    let namespaces = survey.namespaces_with_sources(session).into_iter().map(str::to_owned).collect();
+    let namespaces = survey.namespaces_with_sources().into_iter().map(str::to_owned).collect();
     Ok(Merge { to_hold, not_held, namespaces, git, reader, waiting, still_held, is_partial: survey.is_partial })
 }
 

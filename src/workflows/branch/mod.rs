@@ -40,6 +40,7 @@ use std::collections::BTreeMap;
 
 use futures::stream::{StreamExt as _, iter};
 
+pub(crate) use self::reader::namesakes::{Chosen, Identity};
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::{Survey, combined};
 use crate::cli::args::git::GitArgs;
@@ -88,7 +89,7 @@ impl Survey {
 
     /// One list for each namespace.
     async fn list_records(&self, session: &Session) -> Vec<Result<Vec<ListedRecord>, StoreError>> {
-        let lists = iter(self.namespaces_with_sources(session)).map(|namespace| session.store.list(Some(namespace)));
+        let lists = iter(self.namespaces_with_sources()).map(|namespace| session.store.list(Some(namespace)));
         lists.buffered(CONCURRENT_READS).collect().await
     }
 }

@@ -140,7 +140,7 @@ async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandRe
     let Listed { items, mut unread } = list_records(session, all_namespaces, reader).await?;
     // The user has not asked for the whole cluster.
     if !unread.is_empty() {
-        let named = reader.named_namespaces().await?.names;
+        let named = Box::pin(reader.changed_namespaces(&BTreeSet::new())).await?.names;
         unread.namespaces.retain(|name, _| named.contains(name));
         Unread { has_unknown_namespaces: false, ..unread }.report(session);
     }
@@ -169,7 +169,7 @@ async fn list_records(
     all_namespaces: bool,
     reader: &BranchReader,
 ) -> CommandResult<Listed<ListedRecord>> {
-    let candidates = async || Ok(reader.named_namespaces().await?.names);
+    let candidates = async || Ok(Box::pin(reader.changed_namespaces(&BTreeSet::new())).await?.names);
     let list = async |namespace: Option<&str>| Ok(session.store.list(namespace).await?);
     list_with_candidates(session, all_namespaces, candidates, list).await
 }
@@ -190,7 +190,7 @@ impl Survey {
     /// The decisions, with all that a reviewer needs besides.
     pub(super) async fn for_reviewer(&self, session: &Session, git: &Git, head: &str) -> CommandResult<BranchReview> {
         let mut review = BranchReview { warnings: self.branch_warnings(session, git, head).await?, ..self.decisions() };
-        let namespaces = self.namespaces_with_sources(session);
+        let namespaces = self.namespaces_with_sources();
         let mut commits = Vec::new();
         for deployed in &self.deployed {
             commits.extend(deployed.own_commits.iter().cloned());

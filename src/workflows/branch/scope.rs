@@ -3,33 +3,66 @@
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
-use super::{BranchReader, Survey};
+use super::{BranchReader, Chosen, Reading, Survey};
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::resources::workloads;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
+use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::selection::{self, Listed, Unread, scope_name};
 
-/// The namespaces that the changed manifests name.
-pub(super) struct NamedNamespaces {
+/// The namespaces in which the branch changes an object.
+#[derive(Default)]
+pub(super) struct ChangedNamespaces {
     pub names: BTreeSet<String>,
-    /// No change is left to a chart, an owner or a deploy command to place.
+    /// The workloads elsewhere that only share their name with a changed manifest.
+    pub namesakes: BTreeSet<WorkloadRef>,
+    /// The manifests name all of them: no change is left to a chart, an owner or a deploy command to place.
     is_complete: bool,
 }
 
 impl BranchReader {
-    pub(super) async fn named_namespaces(&self) -> CommandResult<NamedNamespaces> {
-        let Some(deployed) = self.default_deployed().await? else {
-            return Ok(NamedNamespaces { names: BTreeSet::new(), is_complete: false });
-        };
+    /// The workloads of the `known` namespaces are not read, so those may be missing from the result.
+    pub(super) async fn changed_namespaces(&self, known: &BTreeSet<String>) -> CommandResult<ChangedNamespaces> {
+        let Some(deployed) = self.default_deployed().await? else { return Ok(ChangedNamespaces::default()) };
         let changed = self.changed_objects(&deployed).await?;
+        let are_placed = changed.keys().all(|object| object.namespace.is_some());
+        let sources = changed.keys().map(|object| &object.source).collect::<BTreeSet<_>>();
+        let mut found = ChangedNamespaces {
+            names: changed.keys().filter_map(|object| object.namespace.clone()).collect(),
+            namesakes: BTreeSet::new(),
+            is_complete: are_placed && deployed.with_resources.iter().all(|file| sources.contains(file)),
+        };
+        if deployed.changed.is_empty() || (are_placed && !changed.is_empty()) {
+            return Ok(found);
+        }
 
-        let has_objects = |file: &String| changed.keys().any(|object| object.source == *file);
-        let is_complete =
-            changed.keys().all(|object| object.namespace.is_some()) && deployed.with_resources.iter().all(has_objects);
-        Ok(NamedNamespaces { names: changed.into_keys().filter_map(|object| object.namespace).collect(), is_complete })
+        // An owner or the deploy command places the others. A role for one namespace need not list them.
+        let mut others = match self.session.list_workloads(None, "").await {
+            Err(error) if error.is_forbidden() => return Ok(found),
+            listed => listed?,
+        };
+        others.retain(|workload| {
+            let may_be_changed = changed.is_empty() || changed.keys().any(|object| object.may_be(workload));
+            may_be_changed && !known.contains(&workload.namespace)
+        });
+        read_sources_ahead(&self.session, &others).await;
+
+        for workload in others {
+            if found.names.contains(&workload.namespace)
+                || !matches!(Box::pin(self.read(&workload, false)).await?, Reading::Read(_))
+            {
+                continue;
+            }
+            if self.is_matched_by_name(&workload).await? {
+                found.namesakes.insert(workload);
+            } else {
+                found.names.insert(workload.namespace);
+            }
+        }
+        Ok(found)
     }
 
     /// Drops the unreadable namespaces that the branch is known to leave alone.
@@ -37,7 +70,7 @@ impl BranchReader {
         if unread.is_empty() {
             return Ok(());
         }
-        let named = self.named_namespaces().await?;
+        let named = Box::pin(self.changed_namespaces(&BTreeSet::new())).await?;
         if named.is_complete {
             unread.namespaces.retain(|name, _| named.names.contains(name));
             unread.has_unknown_namespaces = false;
@@ -55,7 +88,7 @@ impl Survey {
         git: &Git,
         reader: &BranchReader,
     ) -> CommandResult<()> {
-        let candidates = async || Ok(reader.named_namespaces().await?.names);
+        let candidates = async || Ok(Box::pin(reader.changed_namespaces(&BTreeSet::new())).await?.names);
         let Listed { items, mut unread } = selection::workloads_with_candidates(args, session, candidates).await?;
         if !args.names().is_empty() {
             read_concurrently(items.iter().map(|workload| session.workload(workload))).await?;
@@ -63,6 +96,11 @@ impl Survey {
         reader.retain_involved(&mut unread).await?;
 
         self.all_namespaces = args.all_namespaces;
+        if !args.names().is_empty() {
+            self.chosen = Chosen::named(&items);
+        } else if !args.all_namespaces {
+            self.chosen = Chosen::in_namespace(&session.connection.namespace);
+        }
         if args.names().is_empty() && args.selector.is_none() {
             self.whole_namespaces = whole_namespaces(args, session, &items).await;
         }
@@ -92,10 +130,15 @@ impl Survey {
         Ok(())
     }
 
-    /// Those whose records can matter: the selected one, or with `-A`, those that the repository has a source for.
-    pub(super) fn namespaces_with_sources<'a>(&'a self, session: &'a Session) -> BTreeSet<&'a str> {
-        if !self.all_namespaces {
-            return BTreeSet::from([session.connection.namespace.as_str()]);
+    /// Whether the selection may span namespaces, so that a workload is shown with its namespace.
+    pub(super) const fn has_namespaces(&self) -> bool {
+        self.chosen.namespace.is_none()
+    }
+
+    /// Those whose records can matter: the selected one, or among several, those that the repository has a source for.
+    pub(super) fn namespaces_with_sources(&self) -> BTreeSet<&str> {
+        if let Some(namespace) = &self.chosen.namespace {
+            return BTreeSet::from([namespace.as_str()]);
         }
         let touched = self.touched.iter().map(|touched| &touched.workload);
         let unreadable = self.unreadable.iter().map(|(workload, _)| workload);

@@ -7,7 +7,7 @@ use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
-use super::{MAX_NAMES, hold};
+use super::{Chosen, Identity, MAX_NAMES, hold};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
@@ -66,6 +66,7 @@ pub(crate) struct Survey {
     pub(super) whole_namespaces: BTreeSet<String>,
     /// `-A`.
     pub(super) all_namespaces: bool,
+    pub(super) chosen: Chosen,
     pub(super) unread: Mutex<Unread>,
     /// A namespace that the branch may change could not be read.
     pub(super) is_partial: bool,
@@ -89,6 +90,7 @@ impl Survey {
             outside: BTreeMap::new(),
             whole_namespaces: BTreeSet::new(),
             all_namespaces: false,
+            chosen: Chosen::default(),
             unread: Mutex::default(),
             is_partial: false,
             deployed: Vec::new(),
@@ -138,6 +140,9 @@ impl Survey {
             readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
         }
         Box::pin(self.read_merged(session, reader, &mut readings)).await?;
+        for (workload, full) in &mut readings {
+            Box::pin(self.leave_out_namesake(reader, workload, &mut full.reading)).await?;
+        }
 
         let mut sources = Vec::new();
         for (workload, FullReading { reading, .. }) in &mut readings {
@@ -173,6 +178,30 @@ impl Survey {
             // It passes what is unreadable, so a doubt about an owner would hide the values that can be read.
             Gate::Commit => Ok(Box::pin(reader.read(workload, false)).await?.into()),
         }
+    }
+
+    async fn leave_out_namesake(
+        &self,
+        reader: &BranchReader,
+        workload: &WorkloadRef,
+        reading: &mut Reading,
+    ) -> CommandResult<()> {
+        let is_changed =
+            matches!(reading, Reading::Read(source) if source.values.has_changes() || source.values.changes_template());
+        if !is_changed && !matches!(reading, Reading::Unreadable(_)) {
+            return Ok(());
+        }
+
+        match reader.identify(workload, &self.chosen).await? {
+            Identity::Ambiguous(problem) if is_changed => *reading = Reading::Unreadable(problem),
+            Identity::Certain | Identity::Ambiguous(_) => {}
+            Identity::Namesake => {
+                let name = workload.label(true);
+                warn(&[format!("{name} is left out: only its name matches a manifest that was rolled out elsewhere")]);
+                *reading = Reading::Absent;
+            }
+        }
+        Ok(())
     }
 
     /// With `-A`, a forbidden read is only named.
@@ -326,7 +355,7 @@ impl Survey {
             checkout: self.deployed.first().map(|deployed| deployed.checkout),
             objects,
             not_checked: self.not_checked(),
-            has_namespaces: self.all_namespaces,
+            has_namespaces: self.has_namespaces(),
             ..BranchReview::default()
         }
     }
@@ -394,7 +423,7 @@ impl Survey {
 
     /// With `-A`, an error about a workload needs its namespace.
     pub(super) fn placed(&self, error: CommandError, workload: &WorkloadRef) -> CommandError {
-        if self.all_namespaces { error.in_namespace(&workload.namespace) } else { error }
+        if self.has_namespaces() { error.in_namespace(&workload.namespace) } else { error }
     }
 
     fn add_deployed(&mut self, deployed: &Arc<Deployed>) {
@@ -413,7 +442,7 @@ impl Survey {
         }
         let describe = |problem: &&Problem| {
             let affected = self.unreadable.iter().filter(|(_, own)| own == *problem);
-            let names = affected.map(|(workload, _)| workload.label(self.all_namespaces)).collect::<Vec<_>>();
+            let names = affected.map(|(workload, _)| workload.label(self.has_namespaces())).collect::<Vec<_>>();
             format!("cannot read the values of {} from git: {}", name_list(&names, MAX_NAMES), problem.message)
         };
         let message = problems.iter().map(describe).reduce(|all, next| format!("{all}; {next}"))?;

@@ -66,7 +66,7 @@ impl Survey {
         let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
         for Touched { workload, source, .. } in &self.touched {
             if let Some(reason) = &source.unverified {
-                by_reason.entry(reason).or_default().push(workload.label(self.all_namespaces));
+                by_reason.entry(reason).or_default().push(workload.label(self.has_namespaces()));
             }
         }
 
@@ -142,7 +142,7 @@ impl Survey {
                 if let Some(commit) = origin.strip_prefix(GIT_ORIGIN).filter(|_| !values.is_empty()) {
                     waiting.push(Waiting {
                         workload: present.reference.clone(),
-                        label: present.reference.label(self.all_namespaces),
+                        label: present.reference.label(self.has_namespaces()),
                         run: *run,
                         commit: commit.to_owned(),
                         values,

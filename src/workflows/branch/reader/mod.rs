@@ -1,5 +1,6 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
 
+pub(super) mod namesakes;
 pub(super) mod others;
 pub(super) mod owners;
 mod past;
@@ -32,7 +33,7 @@ use crate::workflows::live_source::live_source;
 use crate::workflows::renderers::blocking;
 
 pub(crate) struct BranchReader {
-    session: Session,
+    pub(super) session: Session,
     git: Git,
     tools: Tools,
     signals: Signals,
@@ -51,6 +52,7 @@ pub(crate) struct BranchReader {
     compared_builds: ComparedBuilds,
     /// The workloads of each namespace.
     neighbors: tokio::sync::Mutex<BTreeMap<String, Vec<Arc<SourceQuery>>>>,
+    namesakes: tokio::sync::Mutex<namesakes::Namesakes>,
 }
 
 type FoundDeployed = Result<Arc<Deployed>, Problem>;
@@ -109,6 +111,7 @@ impl BranchReader {
             pairs: Mutex::default(),
             compared_builds: ComparedBuilds::default(),
             neighbors: tokio::sync::Mutex::default(),
+            namesakes: tokio::sync::Mutex::default(),
         })
     }
 

@@ -1,0 +1,32 @@
+//! What ties a live workload to the source that was found for it.
+
+use super::{Committed, SourceQuery};
+use crate::repository::discovery::select::CandidateSource;
+use crate::repository::error::PlacementError;
+use crate::repository::json;
+use crate::repository::render::build::Build;
+
+impl Committed {
+    /// Whether the commit may have a source of the workload, for which nothing but the kind and name speaks.
+    pub(crate) fn matches_only_by_name(&self, query: &SourceQuery) -> bool {
+        let live_values = query.live_values();
+        let lookup = self.lookup(query, &live_values);
+        let is_declared = query.options.values_file.is_some();
+        if is_declared || query.live.release_name().is_some() || !lookup.owned_pipelines().is_empty() {
+            return false;
+        }
+
+        match lookup.select() {
+            Ok(source) => !names_namespace(&source),
+            Err(error) => !matches!(error, PlacementError::Absent { .. } | PlacementError::NotRead { .. }),
+        }
+    }
+}
+
+fn names_namespace(source: &CandidateSource) -> bool {
+    match &source.resolved.leaf {
+        // kapr renders any other chart in the namespace of the workload that it looks for.
+        Build::Helm(helm) => helm.helmfile.is_some() || !source.pipeline.hops.is_empty(),
+        _ => source.rendered.as_ref().and_then(json::namespace).is_some(),
+    }
+}

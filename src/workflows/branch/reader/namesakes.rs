@@ -1,0 +1,136 @@
+//! Which workload a manifest without a namespace belongs to. Another team may have a workload of the same name.
+//!
+//! The namespace in the render, a live owner or a Helm release settles that. Without such evidence:
+//!
+//! | the selection | the name is enough for |
+//! |---|---|
+//! | lies in one namespace | the workload in that namespace |
+//! | spans namespaces | the only candidate in the cluster, or those that the user has named or rolled this branch out to |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::BranchReader;
+use crate::cluster::resources::workloads;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, spans_namespaces};
+use crate::core::review::OwnRuns;
+use crate::error::CommandResult;
+use crate::workflows::branch::deployed::Problem;
+use crate::workflows::selection::list_with_candidates;
+
+/// What the command line says about which workloads are meant. The default is that of `-A`.
+#[derive(Clone, Default)]
+pub(crate) struct Chosen {
+    /// Set if the selection lies in one namespace.
+    pub namespace: Option<String>,
+    pub workloads: BTreeSet<WorkloadRef>,
+}
+
+pub(crate) enum Identity {
+    /// If the repository has a source for its name, that is its source.
+    Certain,
+    /// The source belongs to a workload in another namespace.
+    Namesake,
+    Ambiguous(Problem),
+}
+
+/// What has been read so far. Each candidate asks about all others.
+#[derive(Default)]
+pub(super) struct Namesakes {
+    of_kind: BTreeMap<WorkloadKind, Arc<[WorkloadRef]>>,
+    is_matched_by_name: BTreeMap<WorkloadRef, bool>,
+}
+
+impl Chosen {
+    pub(crate) fn in_namespace(namespace: &str) -> Self {
+        Self { namespace: Some(namespace.to_owned()), workloads: BTreeSet::new() }
+    }
+
+    pub(crate) fn named(workloads: &[WorkloadRef]) -> Self {
+        let only = workloads.first().filter(|_| !spans_namespaces(workloads));
+        Self { namespace: only.map(|first| first.namespace.clone()), workloads: workloads.iter().cloned().collect() }
+    }
+
+    fn includes(&self, workload: &WorkloadRef) -> bool {
+        self.namespace.as_ref() == Some(&workload.namespace) || self.workloads.contains(workload)
+    }
+}
+
+impl BranchReader {
+    pub(crate) async fn identify(&self, workload: &WorkloadRef, chosen: &Chosen) -> CommandResult<Identity> {
+        if chosen.includes(workload) || workload.kind.is_custom() {
+            return Ok(Identity::Certain);
+        }
+        if chosen.namespace.is_some() {
+            return Ok(if self.is_matched_by_name(workload).await? { Identity::Namesake } else { Identity::Certain });
+        }
+
+        let candidates = Box::pin(self.candidates_beside(workload)).await?;
+        if candidates.is_empty() || Box::pin(self.has_run_of_branch(workload)).await? {
+            return Ok(Identity::Certain);
+        }
+        for other in &candidates {
+            if chosen.includes(other) || Box::pin(self.has_run_of_branch(other)).await? {
+                return Ok(Identity::Namesake);
+            }
+        }
+
+        let namespaces = candidates.iter().chain([workload]).map(|one| one.namespace.as_str());
+        Ok(Identity::Ambiguous(Problem::of_namesakes(&namespaces.collect())))
+    }
+
+    /// The other workloads with as much claim to its manifest.
+    async fn candidates_beside(&self, workload: &WorkloadRef) -> CommandResult<Vec<WorkloadRef>> {
+        let all = self.workloads_of_kind(workload.kind).await?;
+        let mut candidates = Vec::new();
+        for other in all.iter().filter(|other| other.name == workload.name && *other != workload) {
+            if self.is_matched_by_name(workload).await? && self.is_matched_by_name(other).await? {
+                candidates.push(other.clone());
+            }
+        }
+        Ok(candidates)
+    }
+
+    /// Those in the namespaces that the user may read.
+    async fn workloads_of_kind(&self, kind: WorkloadKind) -> CommandResult<Arc<[WorkloadRef]>> {
+        if let Some(known) = self.namesakes.lock().await.of_kind.get(&kind) {
+            return Ok(known.clone());
+        }
+
+        let client = &self.session.connection.read;
+        let all_namespaces = true;
+        let listing = list_with_candidates(
+            &self.session,
+            all_namespaces,
+            async || Ok(self.changed_namespaces(&BTreeSet::new()).await?.names),
+            async |namespace: Option<&str>| Ok(workloads::list(client, kind, namespace, "").await?),
+        );
+        let listed: Arc<[_]> = match Box::pin(listing).await {
+            Err(error) if error.is_forbidden() => Arc::default(),
+            listed => listed?.items.into(),
+        };
+        self.namesakes.lock().await.of_kind.insert(kind, listed.clone());
+        Ok(listed)
+    }
+
+    pub(crate) async fn is_matched_by_name(&self, workload: &WorkloadRef) -> CommandResult<bool> {
+        if let Some(known) = self.namesakes.lock().await.is_matched_by_name.get(workload) {
+            return Ok(*known);
+        }
+
+        let Ok(query) = Box::pin(self.query(workload)).await? else { return Ok(false) };
+        let is_by_name = self.with(&self.head, move |head| head.matches_only_by_name(&query)).await?;
+        self.namesakes.lock().await.is_matched_by_name.insert(workload.clone(), is_by_name);
+        Ok(is_by_name)
+    }
+
+    async fn has_run_of_branch(&self, workload: &WorkloadRef) -> CommandResult<bool> {
+        let Some(deployed) = self.default_deployed().await? else { return Ok(false) };
+        let Some(live) = self.session.cluster.get_cached(workload).await? else { return Ok(false) };
+        // A record that cannot be read shows no choice.
+        let record = self.session.record(&live).await.unwrap_or_default();
+
+        let own = OwnRuns { commits: &deployed.own_commits, values: None };
+        Ok(record.all_runs().iter().any(|run| own.contains(&run.started)))
+    }
+}
