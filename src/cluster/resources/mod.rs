@@ -6,6 +6,7 @@ pub(crate) mod inventory;
 pub(crate) mod jobs;
 pub(crate) mod keda;
 pub(crate) mod limit_ranges;
+pub(crate) mod manifests;
 pub(crate) mod mutators;
 pub(crate) mod names;
 pub(crate) mod namespaces;

@@ -6,6 +6,9 @@
 //! | is changed by the checkout, and Argo CD or Flux syncs it | for [`SYNC_TIME`] | a warning |
 //! | is any other | not at all, because the command need not deploy it | |
 //!
+//! Other people change workloads at the same time. A change to something that the repository does not render is not the
+//! deploy's, and is only named.
+//!
 //! Pods are then checked if the workload has validated values. That waits if no pod is ready, or if only pods that the
 //! deploy is replacing are unhealthy. Its limit is the run's `--resize-timeout`, and at most `--hold-timeout`.
 
@@ -14,7 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::before_deploy::Outlook;
+use super::before_deploy::{Outlook, WorkTree};
 use super::{AdoptArgs, label};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::inform;
@@ -24,7 +27,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
-use crate::core::preflight::branch::comparison::Lowering;
+use crate::core::preflight::branch::comparison::{Findings, Lowering};
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
@@ -33,7 +36,7 @@ use crate::error::CommandResult;
 use crate::render::deploy;
 use crate::render::rollout::wording::changes;
 use crate::store::RecordOwner;
-use crate::workflows::branch::forecast::{Watched, harm};
+use crate::workflows::branch::forecast::{Source, Watched, harm};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -199,12 +202,21 @@ impl Subject<'_> {
     async fn judge(&self, snapshot: &Session, is_late: bool) -> CommandResult<Verdict> {
         let Some(workload) = snapshot.cluster.get_cached(&self.before.live.reference).await? else {
             self.outlook.session.warn(&[format!("{} no longer exists", self.label)]);
-            return Ok(Verdict { is_pending: true, ..Verdict::default() });
+            let is_pending = self.outlook.repository().is_none() || self.before.source == Source::Concerned;
+            return Ok(Verdict { is_pending, ..Verdict::default() });
         };
         let pods = snapshot.cluster.cached_pods(&workload).await?;
         let present = Present { workload, pods };
         let is_recreated = present.workload.uid != self.before.live.uid;
         let is_changed = is_recreated || present.workload.has_other_template_than(&self.before.live);
+        if is_changed && !Box::pin(self.may_be_changed_by_deploy(snapshot)).await? {
+            inform(&[format!(
+                "{} has changed meanwhile, to something that this repository does not render",
+                self.label
+            )]);
+            return Ok(Verdict::default());
+        }
+
         let live = Live::of(&present.workload, present.pods.iter(), snapshot.clock.now());
         let is_restarted = is_changed && live.is_replacing(&self.before.state.pods);
         let is_pending = !is_changed && self.is_changed_by_checkout() && self.expected.is_none();
@@ -219,6 +231,19 @@ impl Subject<'_> {
         }
         let has_failed = has_failed || Box::pin(self.has_pod_trouble(present)).await?;
         Ok(Verdict { has_failed, is_restarted, is_pending })
+    }
+
+    async fn may_be_changed_by_deploy(&self, snapshot: &Session) -> CommandResult<bool> {
+        let Some(WorkTree { git, reader }) = self.outlook.repository() else { return Ok(true) };
+        if self.expected.is_some() || self.before.source == Source::Concerned || self.before.problem.is_some() {
+            return Ok(true);
+        }
+
+        // No render shows what is not committed.
+        let dirty = if self.before.is_synced() { Vec::new() } else { git.dirty().await? };
+        let manifest = Box::pin(reader.merged_manifest(&self.before.live.reference)).await?.ok().flatten();
+        let is_edited = manifest.is_some_and(|manifest| dirty.iter().any(|file| manifest.files.contains(file)));
+        Ok(is_edited || Box::pin(reader.may_have_deployed(self.before, snapshot)).await?)
     }
 
     /// Only `--hold` gets here with a harmful checkout. A later sync would bring its values.
@@ -238,7 +263,7 @@ impl Subject<'_> {
             self.outlook.checkout.filter(|_| findings.is_harmful() || !findings.decreases.is_empty())
         {
             let reader = &checkout.reader;
-            let deployed = match forecast {
+            let deployed = match forecast.as_ref().filter(|forecast| forecast.changes_template) {
                 Some(forecast) => Some(forecast.deployed.clone()),
                 None => Box::pin(reader.values_at(&live.reference, &reader.head)).await?,
             };
@@ -246,6 +271,10 @@ impl Subject<'_> {
                 findings =
                     Box::pin(reader.compare_deploy(&live.reference, running, &deployed, &after.template)).await?;
             }
+        }
+
+        if findings != Findings::default() {
+            findings.excuse_runs_since(&self.before.state.record, &session.journal(after).await?.record);
         }
 
         let is_announced =

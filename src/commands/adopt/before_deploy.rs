@@ -1,4 +1,4 @@
-//! Compares what the checkout would deploy with what runs, before any workload is held.
+//! Compares what the merge would deploy with what runs, before any workload is held.
 //!
 //! `--require-canary` also refuses a decrease that has no canary. So does `-f`, for a decrease or an edited value on a
 //! review branch, and for the values that a `commit -f` has proposed.
@@ -8,22 +8,19 @@ use std::collections::BTreeSet;
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
-use crate::cluster::resources::namespaces;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
 use crate::core::record::journal::Run;
 use crate::core::review::proposal::{Proposal, merges_without_push, unproven_proposal};
 use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
 use crate::repository::git::Git;
-use crate::store::Store as _;
-use crate::workflows::branch::forecast::{Watched, harm, unless_stopped, unrendered, workloads_in_reach};
+use crate::workflows::branch::forecast::{Source, Watched, unless_stopped, unrendered};
+use crate::workflows::branch::reach::Reach;
 use crate::workflows::branch::{BranchReader, combined};
-use crate::workflows::selection::list_in_scope;
 
 const REFUSAL: &str = "the command was not run";
 
@@ -41,18 +38,6 @@ pub(super) struct Outlook<'a> {
     pub selected: &'a BTreeSet<WorkloadRef>,
 }
 
-/// What the selection says about one cluster.
-#[derive(Default)]
-pub(super) struct Reach {
-    pub selected: BTreeSet<WorkloadRef>,
-    /// Those that the selection covers.
-    pub namespaces: BTreeSet<String>,
-    /// The selection is from a list of the whole cluster.
-    pub all_namespaces: bool,
-    /// With `-f`, the recommendations. They stand in for commits that the history does not show.
-    pub of_files: Vec<Proposal>,
-}
-
 /// What the prompt names.
 #[derive(Default)]
 pub(super) struct Announcements {
@@ -68,22 +53,17 @@ impl<'a> Outlook<'a> {
         checkout: Option<&'a WorkTree>,
         reach: &'a Reach,
     ) -> CommandResult<Self> {
-        let snapshot = &session.read_only_snapshot();
+        let proposals = match checkout {
+            Some(checkout) => proposals(args, checkout, reach).await,
+            None => Vec::new(),
+        };
+        let proposed = proposals.iter().map(|proposal| proposal.workload.clone()).collect::<BTreeSet<_>>();
+        let wanted = &reach.selected | &proposed;
         let reader = checkout.map(|checkout| &checkout.reader);
-        let mut references = Box::pin(workloads_in_reach(snapshot, reader, reach.namespaces.clone())).await?;
-        if reach.all_namespaces {
-            references.extend(workloads_of_cluster(snapshot).await?);
-        }
-        references.extend(reach.selected.iter().filter(|workload| workload.kind.rolls_out_template()).cloned());
-        let workloads = Watched::read_all(snapshot, &references).await?;
+        let workloads = Box::pin(Reach { proposed, ..reach.clone() }.forecast(session, reader)).await?;
         let mut outlook = Self { session, checkout, workloads, selected: &reach.selected };
         let Some(checkout) = checkout else { return Ok(outlook) };
 
-        let proposals = proposals(args, checkout, reach).await;
-        let mut wanted = reach.selected.clone();
-        wanted.extend(proposals.iter().map(|proposal| proposal.workload.clone()));
-        Box::pin(checkout.reader.forecast_all(snapshot, &mut outlook.workloads, &wanted)).await?;
-        outlook.workloads.extend(Box::pin(recorded_elsewhere(snapshot, &checkout.reader, &references)).await?);
         let dirty = checkout.git.dirty().await.unwrap_or_default();
         outlook.doubt_uncommitted(&dirty);
         outlook.name_exposed(args);
@@ -118,9 +98,16 @@ impl<'a> Outlook<'a> {
         }
     }
 
+    /// The repository that the command deploys. `None` if the checkout has none of the selected workloads.
+    pub(super) fn repository(&self) -> Option<&'a WorkTree> {
+        let mut sourced = self.workloads.iter().filter(|watched| watched.source != Source::Absent);
+        let has_selected = sourced.any(|one| self.selected.is_empty() || self.selected.contains(&one.live.reference));
+        self.checkout.filter(|_| has_selected)
+    }
+
     fn name_unrendered(&self) {
         let lines = unrendered(&self.workloads);
-        if lines.is_empty() && self.workloads.iter().all(|watched| !watched.has_source) {
+        if lines.is_empty() && self.workloads.iter().all(|watched| watched.source == Source::Absent) {
             inform(&["this is no checkout of the manifests, so the deploy is checked only afterwards".to_owned()]);
         }
         inform(&lines.into_iter().map(|line| format!("checked only after the deploy: {line}")).collect::<Vec<_>>());
@@ -132,9 +119,8 @@ impl<'a> Outlook<'a> {
             let label = label(args, self.session, workload);
             let lowered = Lowering::list(&watched.exposed);
             self.session.warn(&[format!(
-                "{label} has an increase that git never had; if the command applies its manifest, that lowers {lowered}"
+                "{label} has an increase that this checkout lacks; if the command applies its manifest from here, that lowers {lowered}"
             )]);
-            self.session.suggest(deploy::keep(workload, &watched.exposed));
         }
     }
 
@@ -156,7 +142,7 @@ impl<'a> Outlook<'a> {
             let workload = &watched.live.reference;
             let rendering = Box::pin(checkout.reader.values_at(workload, &upstream.commit)).await;
             let Some(template) = unless_stopped(self.session, &upstream.name, rendering)?.flatten() else { continue };
-            let at_head = watched.forecast.as_ref().map(|forecast| &forecast.template);
+            let at_head = Box::pin(checkout.reader.values_at(workload, &checkout.reader.head)).await?;
             let values = if args.selection.filename.is_empty() {
                 watched.running.compare(&template, None).rejected
             } else {
@@ -164,7 +150,7 @@ impl<'a> Outlook<'a> {
             };
 
             let values: ContainerResources =
-                values.settings().filter(|value| at_head.is_none_or(|head| !head.gives(value))).collect();
+                values.settings().filter(|value| at_head.as_ref().is_none_or(|head| !head.gives(value))).collect();
             if !values.is_empty() {
                 let message =
                     format!("{workload}, at {}: no run has validated {}", upstream.name, format_values(&values));
@@ -210,59 +196,9 @@ impl Watched {
         restrict_to_keys(&standing.unproven(&self.live.template, &forecast.template), &standing.values())
     }
 
-    pub(super) fn is_synced(&self) -> bool {
-        self.live.managed_by.is_some_and(ManagedBy::syncs_git)
-    }
-
     fn is_updated_by_replacement(&self) -> bool {
         NewPods::after_update(self.live.reference.kind, self.live.update_scope, self.live.replicas).replaces_pods()
     }
-}
-
-/// Names what cannot be listed.
-async fn workloads_of_cluster(session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let list = async |namespace: Option<&str>| session.list_workloads(namespace, "").await;
-    let listed = Box::pin(list_in_scope(session, true, list)).await;
-    let Some(listed) = unless_stopped(session, "other namespaces", listed)? else { return Ok(Vec::new()) };
-    listed.unread.report(session);
-    Ok(listed.items)
-}
-
-/// The workloads besides the `known` ones that have a record, and a source in the checkout. Their values may be pushed and
-/// not deployed yet.
-async fn recorded_elsewhere(
-    session: &Session,
-    reader: &BranchReader,
-    known: &BTreeSet<WorkloadRef>,
-) -> CommandResult<Vec<Watched>> {
-    let records = match session.store.list(None).await.map_err(CommandError::from) {
-        // A role for one namespace need not list them.
-        Err(error) if error.is_forbidden() => Vec::new(),
-        listed => unless_stopped(session, "other namespaces", listed)?.unwrap_or_default(),
-    };
-    let recorded = records.into_iter().map(|(owner, _)| owner.workload);
-    let others = recorded.filter(|workload| workload.kind.rolls_out_template() && !known.contains(workload));
-    let mut others = Watched::read_all(session, &others.collect()).await?;
-    others.retain(|watched| watched.running.is_at_risk());
-
-    reader.forecast_all(session, &mut others, &BTreeSet::new()).await?;
-    others.retain(|watched| watched.forecast.is_some() || watched.problem.is_some());
-    // One chart may serve several namespaces. Without a sync, only the command decides where it is deployed.
-    for watched in others.iter_mut().filter(|watched| !watched.is_synced()) {
-        watched.forecast = None;
-    }
-    Ok(outside_terminating_namespaces(session, others).await)
-}
-
-/// A workload that is about to be deleted has no values to lose.
-async fn outside_terminating_namespaces(session: &Session, mut workloads: Vec<Watched>) -> Vec<Watched> {
-    let names: BTreeSet<_> = workloads.iter().map(|watched| watched.live.reference.namespace.clone()).collect();
-    for name in names {
-        if namespaces::is_terminating(&session.connection.read, &name).await {
-            workloads.retain(|watched| watched.live.reference.namespace != name);
-        }
-    }
-    workloads
 }
 
 /// Those of the checkout's commits, newest first, and then those of the files. Only `-f` has any.
@@ -286,8 +222,9 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
     let is_on_branch = forecast.is_some_and(|forecast| forecast.is_on_branch);
     let no_findings = Findings::default();
     let findings = forecast.map_or(&no_findings, |forecast| &forecast.findings);
-    if let Some(error) = harm(watched, &label, findings, is_on_branch) {
-        return Some(error);
+    let harm = watched.refusal(&label);
+    if harm.is_some() || watched.source == Source::Unconcerned {
+        return harm;
     }
 
     let has_files = !args.selection.filename.is_empty();

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use futures::stream::{StreamExt as _, iter};
 use tokio::sync::Mutex;
 
-use super::before_deploy::{Reach, WorkTree};
+use super::before_deploy::WorkTree;
 use super::{AdoptArgs, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
@@ -24,7 +24,8 @@ use crate::core::review::proposal::Proposal;
 use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
-use crate::workflows::branch::merge;
+use crate::workflows::branch::reach::Reach;
+use crate::workflows::branch::{Chosen, merge};
 use crate::workflows::selection::{
     Listed, list_in_scope, matching, no_match, none_readable, recorded, scope_name, workloads,
 };
@@ -120,6 +121,9 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
         selection.is_partial |= unread.report(session);
         reach.namespaces.extend(workloads.iter().map(|workload| workload.namespace.clone()));
         reach.all_namespaces = args.selection.all_namespaces;
+        if !reach.all_namespaces {
+            reach.chosen = Chosen::named(&workloads);
+        }
         let snapshot = Snapshot::of(session, &workloads, open_checkout(args, session).await);
         if how_selected(args, sessions) != Selected::ByName {
             let found = retain_with_a_run(args, &snapshot.session, &mut workloads).await?;
@@ -151,7 +155,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         let snapshot = Snapshot::of(session, &merge.to_hold, Some(WorkTree { git: merge.git, reader: merge.reader }));
         // Without a run, the template has the values already.
         selection.is_partial |= retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?.has_unreadable;
-        selection.add(session, snapshot, merge.to_hold, Reach { namespaces: merge.namespaces, ..Reach::default() });
+        selection.add(session, snapshot, merge.to_hold, merge.reach);
         selection.waiting.extend(merge.waiting);
         selection.is_partial |= merge.is_partial;
         warn_still_held(args, session, &merge.still_held.iter().map(|held| held.workload.clone()).collect::<Vec<_>>());

@@ -9,6 +9,7 @@
 //! that a branch lowers a request from 100m to 50m. If the branch removes the request, the source is unreadable,
 //! because the chart's default is unknown.
 
+mod applied;
 mod chart_values;
 pub(crate) mod environments;
 mod guess;
@@ -104,22 +105,6 @@ impl SourceQuery {
     /// The requests and limits of the live template.
     pub(crate) fn live_values(&self) -> ContainerResources {
         container_values(&self.live.workload)
-    }
-
-    /// Those of the manifest that Helm or a client-side apply has last applied.
-    pub(crate) fn applied_values(&self) -> Option<ContainerResources> {
-        let live = &self.live.workload;
-        let applied = if let Some(release) = &self.live.release {
-            let documents = string(&release["installed"]["manifest"]).split("\n---");
-            let mut objects = documents.filter_map(|document| serde_saphyr::from_str::<Value>(document).ok());
-            objects.find(|object| {
-                object["kind"] == live["kind"] && object["metadata"]["name"] == live["metadata"]["name"]
-            })?
-        } else {
-            let annotation = &live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
-            serde_json::from_str(annotation.as_str()?).ok()?
-        };
-        Some(container_values(&applied))
     }
 }
 

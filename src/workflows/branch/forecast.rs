@@ -1,23 +1,27 @@
-//! What a deploy of the checkout would do to each workload that it can reach, however the workloads were selected.
+//! What a deploy of the merge would do to one workload.
 //!
-//! | the workload | the template that it gets |
+//! | its manifest in the merge | what counts against the deploy |
 //! |---|---|
-//! | its manifest differs from that of the deployed branch | the render of the merge |
-//! | it is selected, or has rejected values, a proposal or an increase on its pods | the render of HEAD, which may be pushed and not deployed yet |
-//! | has an increase in its template, and the checkout leaves it alone | unknown, so a loss is only warned of |
-//! | its source cannot be rendered | unknown, except for the values of `commit -f` |
+//! | differs from that of the deployed branch, or the workload is selected | every finding |
+//! | is the same, but may be pushed and not deployed yet | a rejected value, and the loss of an increase that only the pods have |
+//! | cannot be rendered | only the values of `commit -f` |
+//!
+//! If the manifest is the same, a hotfix in the template only gets a warning: the deploy has nothing new to apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::Deployed;
-use super::{BranchReader, MAX_NAMES, Reading};
+use super::reach::Reach;
+use super::{BranchReader, Identity, MAX_NAMES, Reading};
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{command, hint};
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::comparison::{Findings, Lowering, Running};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::workflows::live_source::{read_sources_ahead, workloads_in};
+use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::validated_values::WorkloadState;
 
 /// A workload as it is before the deploy.
@@ -29,10 +33,20 @@ pub(crate) struct Watched {
     pub forecast: Option<Forecast>,
     /// Why its source could not be rendered.
     pub problem: Option<String>,
-    /// The checkout has a source of it.
-    pub has_source: bool,
-    /// The increases in its template that git lacks. The checkout leaves it alone, so a deploy need not take them away.
+    pub source: Source,
+    /// The increases that it loses if the command applies the checkout's manifest, which the command need not do.
     pub exposed: Vec<Lowering>,
+}
+
+/// What the repository has for a workload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Absent,
+    /// A manifest has its name, and nothing else ties the two together.
+    OfNamesake,
+    /// The merge leaves its manifest alone, and it is not selected.
+    Unconcerned,
+    Concerned,
 }
 
 pub(crate) struct Forecast {
@@ -48,6 +62,8 @@ pub(crate) struct Forecast {
     pub findings: Findings,
     /// Those of its source.
     pub files: BTreeSet<String>,
+    /// Those that the branch changes.
+    pub changed_files: BTreeSet<String>,
 }
 
 impl Watched {
@@ -66,7 +82,25 @@ impl Watched {
     fn of(state: WorkloadState) -> Option<Self> {
         let live = state.workload.clone()?;
         let running = Running::of(&live, &state.pods, &state.record, &state.standing);
-        Some(Self { state, live, running, forecast: None, problem: None, has_source: false, exposed: Vec::new() })
+        Some(Self { state, live, running, forecast: None, problem: None, source: Source::Absent, exposed: Vec::new() })
+    }
+
+    pub(crate) fn is_synced(&self) -> bool {
+        self.live.managed_by.is_some_and(ManagedBy::syncs_git)
+    }
+
+    /// Why the deploy must not go ahead, whatever the flags of the command.
+    pub(crate) fn refusal(&self, label: &str) -> Option<CommandError> {
+        let forecast = self.forecast.as_ref()?;
+        let error = harm(self, label, &forecast.findings, forecast.is_on_branch)?;
+        if self.source != Source::Unconcerned {
+            return Some(error);
+        }
+
+        // The workload may be another team's, so the hint changes nothing.
+        let status = command("status", &self.live.reference);
+        let remedy = hint!["that manifest has to be corrected on the deployed branch first; for its state: ", status];
+        Some(CommandError { hints: vec![remedy], ..error })
     }
 }
 
@@ -85,35 +119,17 @@ pub(crate) fn unless_stopped<T>(
     }
 }
 
-/// The workloads of these namespaces, and of the others that the checkout changes.
-pub(crate) async fn workloads_in_reach(
-    session: &Session,
-    reader: Option<&BranchReader>,
-    mut namespaces: BTreeSet<String>,
-) -> CommandResult<BTreeSet<WorkloadRef>> {
-    if let Some(reader) = reader {
-        let changed = Box::pin(reader.changed_namespaces(&namespaces)).await;
-        namespaces.extend(unless_stopped(session, "other namespaces", changed)?.unwrap_or_default().names);
-    }
-
-    let lists = namespaces.iter().map(async |namespace| {
-        unless_stopped(session, &format!("namespace {namespace}"), workloads_in(session, namespace).await)
-    });
-    Ok(read_concurrently(lists).await?.into_iter().flatten().flatten().collect())
-}
-
 impl BranchReader {
-    /// Renders in turn, because sources share their renders. `wanted` are rendered even if the checkout leaves them alone.
-    pub(crate) async fn forecast_all(
+    /// Renders in turn, because sources share their renders.
+    pub(super) async fn forecast_all(
         &self,
         session: &Session,
         all: &mut [Watched],
-        wanted: &BTreeSet<WorkloadRef>,
+        reach: &Reach,
     ) -> CommandResult<()> {
         read_sources_ahead(session, all.iter().map(|watched| &watched.live.reference)).await;
         for watched in all {
-            let is_wanted = wanted.contains(&watched.live.reference) || watched.running.is_at_risk();
-            match Box::pin(self.forecast(watched, is_wanted)).await {
+            match Box::pin(self.forecast(watched, reach)).await {
                 Err(error) if !matches!(error.kind, ErrorKind::Stopped(_)) => {
                     watched.problem = Some(format!("{:#}", error.error));
                 }
@@ -123,7 +139,7 @@ impl BranchReader {
         Ok(())
     }
 
-    async fn forecast(&self, watched: &mut Watched, is_wanted: bool) -> CommandResult<()> {
+    async fn forecast(&self, watched: &mut Watched, reach: &Reach) -> CommandResult<()> {
         let workload = &watched.live.reference;
         let mut reading = Box::pin(self.read_with_owners(workload)).await?.reading;
         // A check of the branch, such as of its merge base, may have failed while the manifest itself can be compared.
@@ -133,18 +149,33 @@ impl BranchReader {
         {
             reading = Reading::Read(source);
         }
-        watched.has_source = !matches!(reading, Reading::Absent);
+        if !matches!(self.identify(workload, &reach.chosen).await?, Identity::Certain) {
+            watched.source = Source::OfNamesake;
+            return Ok(());
+        }
 
+        let is_selected = reach.selects(workload);
+        watched.source = match &reading {
+            Reading::Absent => Source::Absent,
+            Reading::Read(source) if !is_selected && !source.values.changes_deployed_template() => Source::Unconcerned,
+            Reading::Untouched(_) if !is_selected => Source::Unconcerned,
+            Reading::Read(_) | Reading::Untouched(_) | Reading::Removed(_) | Reading::Unreadable(_) => {
+                Source::Concerned
+            }
+        };
         let source = match reading {
-            Reading::Read(source) if source.values.changes_template() => source,
+            Reading::Read(source) if source.values.changes_template() && watched.source == Source::Concerned => source,
             // Its owner syncs a tag or a commit.
             Reading::Read(source) if source.values.pinned.is_some() => return Ok(()),
             Reading::Untouched(deployed) if deployed.pinned.is_some() => return Ok(()),
-            Reading::Absent | Reading::Removed(_) => return Ok(()),
-            Reading::Read(_) | Reading::Untouched(_) => return self.forecast_head(watched, is_wanted).await,
+            Reading::Removed(_) => return Ok(()),
+            // The deployed branch may have added its source.
+            Reading::Absent | Reading::Read(_) | Reading::Untouched(_) => {
+                return self.forecast_unchanged(watched, reach).await;
+            }
             Reading::Unreadable(problem) => {
                 watched.problem = Some(problem.message);
-                return self.forecast_head(watched, is_wanted).await;
+                return self.forecast_unchanged(watched, reach).await;
             }
         };
 
@@ -157,37 +188,61 @@ impl BranchReader {
             is_on_branch: !values.checkout.is_deployed_branch(),
             deployed: values.deployed.clone(),
             files: source.files.clone(),
+            changed_files: &source.inputs & &source.deployed.changed,
             template,
         });
         Ok(())
     }
 
     /// For a manifest that the checkout is not known to change.
-    async fn forecast_head(&self, watched: &mut Watched, is_wanted: bool) -> CommandResult<()> {
-        let workload = &watched.live.reference;
-        if !is_wanted && !watched.running.has_raised_template() {
+    async fn forecast_unchanged(&self, watched: &mut Watched, reach: &Reach) -> CommandResult<()> {
+        let Watched { live, running, .. } = &*watched;
+        let workload = &live.reference;
+        let is_selected = reach.selects(workload);
+        let is_wanted = is_selected || reach.proposed.contains(workload) || running.is_at_risk();
+        if !is_wanted && !running.has_raised_template() {
             return Ok(());
         }
-        let Some(manifest) = Box::pin(self.values_at(workload, &self.head)).await? else { return Ok(()) };
+        let merged = match Box::pin(self.merged_manifest(workload)).await? {
+            Ok(Some(merged)) => merged,
+            Err(error) if running.is_at_risk() && watched.source == Source::Unconcerned => {
+                watched.problem = Some(error.to_string());
+                return Ok(());
+            }
+            Ok(None) | Err(_) => return Ok(()),
+        };
 
-        let template = watched.running.applied(&manifest, &manifest);
-        let mut findings = self.compare_deploy(workload, &watched.running, &manifest, &template).await?;
-        if !is_wanted {
-            watched.exposed = findings.lost;
-            return Ok(());
-        }
-        // The same template replaces no pod.
-        if watched.live.template.gives_all(&template) {
+        let template = running.applied(&merged.values, &merged.values);
+        let mut findings = self.compare_deploy(workload, running, &merged.values, &template).await?;
+        // The same template replaces no pod. The command may give a selected workload its image.
+        if live.template.gives_all(&template) && (merged.has_live_images || is_selected) {
             findings.lost.retain(|lost| !lost.is_only_on_pods);
-            findings.decreases.retain(|decrease| decrease.new != watched.live.template.given(&decrease.slot));
+            findings.decreases.retain(|decrease| decrease.new != live.template.given(&decrease.slot));
         }
-        watched.forecast = Some(Forecast {
+        let mut exposed =
+            findings.lost.extract_if(.., |lost| !is_selected && !lost.is_only_on_pods).collect::<Vec<_>>();
+
+        // Without a sync, the command may apply an older manifest than that of the merge.
+        if exposed.is_empty()
+            && !watched.is_synced()
+            && let Some(at_head) = Box::pin(self.values_at(workload, &self.head)).await?
+            && at_head != merged.values
+        {
+            exposed = running.compare(&running.applied(&at_head, &at_head), None).lost;
+        }
+
+        watched.exposed = exposed;
+        if watched.source == Source::Absent {
+            watched.source = if is_selected { Source::Concerned } else { Source::Unconcerned };
+        }
+        watched.forecast = is_wanted.then(|| Forecast {
             findings,
             changes_template: false,
             changes_other_fields: false,
             is_on_branch: false,
-            deployed: manifest,
-            files: self.source_files(workload).await?,
+            deployed: merged.values,
+            files: merged.files,
+            changed_files: BTreeSet::new(),
             template,
         });
         Ok(())
@@ -222,24 +277,6 @@ pub(crate) fn unrendered(all: &[Watched]) -> Vec<String> {
         }
     }
     by_problem.into_iter().map(|(problem, names)| format!("{}: {problem}", name_list(&names, MAX_NAMES))).collect()
-}
-
-/// For `plan`: why `adopt` would refuse the merge for a workload that is not among the `decided` ones.
-pub(super) async fn refusals_elsewhere(
-    session: &Session,
-    reader: &BranchReader,
-    decided: &BTreeSet<&WorkloadRef>,
-) -> CommandResult<Vec<CommandError>> {
-    let mut workloads = workloads_in_reach(session, Some(reader), BTreeSet::new()).await?;
-    workloads.retain(|workload| !decided.contains(workload));
-    let mut all = Watched::read_all(session, &workloads).await?;
-    reader.forecast_all(session, &mut all, &BTreeSet::new()).await?;
-
-    let refusals = all.iter().filter_map(|watched| {
-        let forecast = watched.forecast.as_ref()?;
-        harm(watched, &watched.live.reference.label(true), &forecast.findings, forecast.is_on_branch)
-    });
-    Ok(refusals.collect())
 }
 
 /// What makes a deploy harmful for this workload, with the commands that resolve it.

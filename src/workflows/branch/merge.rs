@@ -1,8 +1,9 @@
 //! The gate for `adopt --from git`. It never looks at the merge command.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
+use super::reach::Reach;
 use super::{BranchReader, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
@@ -20,8 +21,7 @@ pub(crate) struct Merge {
     pub to_hold: Vec<WorkloadRef>,
     /// The workloads that get new values without a hold, so that the merge replaces their pods, with those values.
     pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
-    /// Those that the selection covers.
-    pub namespaces: BTreeSet<String>,
+    pub reach: Reach,
     pub git: Git,
     pub reader: BranchReader,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
@@ -75,8 +75,8 @@ pub(crate) async fn check(
     let mut still_held = find_still_held(&records, &survey);
     still_held.retain(|one| !to_hold.contains(&one.workload));
 
-    let namespaces = survey.namespaces_with_sources().into_iter().map(str::to_owned).collect();
-    Ok(Merge { to_hold, not_held, namespaces, git, reader, waiting, still_held, is_partial: survey.is_partial })
+    let reach = survey.reach();
+    Ok(Merge { to_hold, not_held, reach, git, reader, waiting, still_held, is_partial: survey.is_partial })
 }
 
 fn find_still_held(records: &BTreeMap<WorkloadRef, Record>, survey: &Survey) -> Vec<StillHeld> {

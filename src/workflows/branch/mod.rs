@@ -29,6 +29,7 @@ pub(crate) mod forecast;
 mod hold;
 pub(crate) mod merge;
 mod merged;
+pub(crate) mod reach;
 pub(crate) mod reader;
 pub(crate) mod rollout;
 pub(crate) mod runs;

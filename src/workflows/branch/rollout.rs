@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Survey;
-use super::forecast::refusals_elsewhere;
+use super::forecast::Source;
 use super::survey::{Touched, combined};
+use super::{BranchReader, Survey};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{Session, read_concurrently};
@@ -54,16 +54,7 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
     survey.may_add_requests = args.policy.allow_one_way == Some(true);
     Box::pin(survey.read_selection(rollout.selection(), session, &git, &reader)).await?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
-    if rollout.dry_run != DryRun::None && !survey.outside.is_empty() {
-        let decided = survey.touched.iter().map(|touched| &touched.workload).collect();
-        let refusals = Box::pin(refusals_elsewhere(session, &reader, &decided)).await?;
-        session.warn(
-            &refusals
-                .iter()
-                .map(|error| format!("adopt will refuse the merge: {}", one_line(error)))
-                .collect::<Vec<_>>(),
-        );
-    }
+    let obstacles = Box::pin(merge_obstacles(session, &reader, &survey, require_canary)).await?;
     let origin = format!("{GIT_ORIGIN}{}", &reader.head[..SHORT_ID]);
     let is_markdown = session.output.output == OutputFormat::Markdown;
     let review = if is_markdown {
@@ -71,7 +62,11 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
     } else {
         survey.decisions()
     };
-    match Box::pin(runs(rollout, session, &survey, &origin)).await {
+    let specs = match combined("adopt would refuse the merge", obstacles) {
+        Some(error) => Err(error),
+        None => Box::pin(runs(rollout, session, &survey, &origin)).await,
+    };
+    match specs {
         Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
@@ -82,6 +77,38 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
             Err(error)
         }
     }
+}
+
+/// Foresees that `adopt` refuses the merge for a workload on which the gate has not decided. Returns the refusals that
+/// stop the canary, and warns of the others.
+async fn merge_obstacles(
+    session: &Session,
+    reader: &BranchReader,
+    survey: &Survey,
+    require_canary: bool,
+) -> CommandResult<Vec<CommandError>> {
+    let mut reach = survey.reach();
+    for touched in survey.touched.iter().filter(|touched| touched.review.is_some()) {
+        reach.decided.insert(touched.workload.clone());
+        reach.decided_files.extend(&touched.source.inputs & &touched.source.deployed.changed);
+    }
+    if reach.decided.is_empty() && survey.outside.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let mut obstacles = Vec::new();
+    for watched in Box::pin(reach.forecast(session, Some(reader))).await? {
+        let Some(refusal) = watched.refusal(&watched.live.reference.label(true)) else { continue };
+        // A run that is under way, or one of this branch in another namespace, may yet validate a value.
+        let may_pass = watched.state.record.active().is_some() || watched.source == Source::Concerned;
+        let loses_increase = watched.forecast.is_some_and(|forecast| !forecast.findings.lost.is_empty());
+        if require_canary && (loses_increase || !may_pass) {
+            obstacles.push(refusal);
+        } else {
+            session.warn(&[format!("adopt will refuse the merge: {}", one_line(&refusal))]);
+        }
+    }
+    Ok(obstacles)
 }
 
 async fn runs(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
+use super::reach::Reach;
 use super::{BranchReader, Chosen, Reading, Survey};
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
@@ -128,6 +129,12 @@ impl Survey {
             }
         }
         Ok(())
+    }
+
+    /// What the selection says about the reach of the merge.
+    pub(super) fn reach(&self) -> Reach {
+        let namespaces = self.namespaces_with_sources().into_iter().map(str::to_owned).collect();
+        Reach { namespaces, chosen: self.chosen.clone(), ..Reach::default() }
     }
 
     /// Whether the selection may span namespaces, so that a workload is shown with its namespace.

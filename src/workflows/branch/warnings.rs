@@ -133,7 +133,7 @@ impl Survey {
         });
 
         let mut waiting = Vec::new();
-        for present in WorkloadState::read_all(session, records).await? {
+        for present in WorkloadState::read_all(&session.read_only_snapshot(), records).await? {
             let Some(live) = &present.workload else { continue };
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {

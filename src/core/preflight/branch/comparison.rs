@@ -24,6 +24,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Sl
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::{Direction, Standing};
 
 /// The values that a workload runs with.
@@ -80,6 +81,20 @@ pub(crate) struct Findings {
 impl Findings {
     pub(crate) fn is_harmful(&self) -> bool {
         !self.rejected.is_empty() || !self.lost.is_empty()
+    }
+
+    /// Drops the findings about values that a run has validated between two readings of the record.
+    pub(crate) fn excuse_runs_since(&mut self, earlier: &Record, now: &Record) {
+        let Some(run) = now.run.as_ref().filter(|run| run.is_validated()) else { return };
+        if earlier.run.as_ref().is_some_and(|known| known.started.run == run.started.run && known.is_validated()) {
+            return;
+        }
+
+        let target = &run.started.target;
+        self.rejected = self.rejected.settings().filter(|value| !target.has(value)).collect();
+        for lowerings in [&mut self.lost, &mut self.decreases] {
+            lowerings.retain(|one| one.new.is_none() || target.amount(&one.slot) != one.new);
+        }
     }
 }
 
@@ -173,6 +188,11 @@ impl Running {
         }
         findings
     }
+}
+
+/// Whether [`Running::is_at_risk`] may hold because of a run. The record alone tells that.
+pub(crate) fn may_be_at_risk(record: &Record) -> bool {
+    record.active().is_some() || record.all_runs().iter().any(|run| run.outcome != RunOutcome::Persisted)
 }
 
 fn is_cut(key: ResourceKey, old: Option<u64>, new: Option<u64>) -> bool {

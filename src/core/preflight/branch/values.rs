@@ -149,6 +149,11 @@ impl BranchValues {
         (self.has_changes() || !self.other_changes.is_empty()) && self.pinned.is_none() && !merges_nothing
     }
 
+    /// Whether the merge has another template than the deployed branch, which may have got the same values by itself.
+    pub(crate) fn changes_deployed_template(&self) -> bool {
+        self.changes_template() && (*self.after_merge() != self.deployed || !self.other_changes.is_empty())
+    }
+
     pub(crate) fn lost_increase(&self) -> Option<Objection> {
         (!self.lost.is_empty()).then(|| Objection::LostIncrease(self.lost.clone()))
     }

@@ -1,5 +1,6 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
 
+mod deploy;
 pub(super) mod namesakes;
 pub(super) mod others;
 pub(super) mod owners;
@@ -28,6 +29,7 @@ use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery,
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
+use crate::repository::live::LiveSource;
 use crate::repository::{PlacementOptions, Renderer, Tools};
 use crate::workflows::live_source::live_source;
 use crate::workflows::renderers::blocking;
@@ -129,12 +131,6 @@ impl BranchReader {
         let Ok(query) = self.query(workload).await? else { return Ok(None) };
         let at_head = self.render(&self.head, &query, None).await?.ok();
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
-    }
-
-    /// The files that the workload's source may read at HEAD.
-    pub(super) async fn source_files(&self, workload: &WorkloadRef) -> CommandResult<BTreeSet<String>> {
-        let Ok(query) = self.query(workload).await? else { return Ok(BTreeSet::new()) };
-        Ok(self.footprint(&self.head, &query).await?.files)
     }
 
     /// The objects with pods or resources that the branch changes.
@@ -415,6 +411,14 @@ impl BranchReader {
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
         let reading = live_source(&self.session, self.cluster_id.as_deref(), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
+        self.query_of(workload, live).await
+    }
+
+    async fn query_of(
+        &self,
+        workload: &WorkloadRef,
+        live: LiveSource,
+    ) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
         let query = SourceQuery { workload: workload.clone(), live, options: self.options.clone() };
         if self.options.file.is_some() || self.options.values_file.is_some() {
             return Ok(Ok(Arc::new(query)));

@@ -1,0 +1,101 @@
+//! What a deploy applies to a workload that the branch need not change: the merge, which has the deployed branch's commits.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::BranchReader;
+use crate::cli::session::Session;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::error::CommandResult;
+use crate::repository::committed::{Rendition, SourceQuery};
+use crate::repository::error::PlacementError;
+use crate::workflows::branch::forecast::{Source, Watched};
+use crate::workflows::live_source::{live_source, with_owners};
+
+/// A workload as the merge renders it.
+pub(crate) struct MergedManifest {
+    pub values: ContainerResources,
+    pub has_live_images: bool,
+    /// The files that its source may read at HEAD.
+    pub files: BTreeSet<String>,
+}
+
+impl BranchReader {
+    /// `None` if the merge has no source of the workload.
+    pub(crate) async fn merged_manifest(
+        &self,
+        workload: &WorkloadRef,
+    ) -> CommandResult<Result<Option<MergedManifest>, PlacementError>> {
+        let query = match self.query(workload).await? {
+            Ok(query) => query,
+            Err(error) => return Ok(Err(error)),
+        };
+
+        Ok(match self.render_merge(&query).await? {
+            Ok(merged) => Ok(Some(MergedManifest {
+                has_live_images: merged.has_images_of(&query.live.workload),
+                files: self.footprint(&self.head, &query).await?.files,
+                values: merged.values,
+            })),
+            Err(PlacementError::Absent { .. }) => Ok(None),
+            Err(error) => Err(error),
+        })
+    }
+
+    /// Whether the merge may have something for this listed workload that is not deployed. Reads only its owners.
+    pub(crate) async fn may_await_deploy(&self, workload: &WorkloadRef, object: Value) -> CommandResult<bool> {
+        let live = with_owners(&self.session, self.cluster_id.as_deref(), object).await;
+        let Ok(query) = self.query_of(workload, live).await? else { return Ok(true) };
+        match self.render_merge(&query).await? {
+            Ok(merged) if merged.is_deployed_to(&query.live.workload) => Ok(false),
+            Err(PlacementError::Absent { .. }) => Ok(false),
+            Ok(_) | Err(_) => self.with(&self.head, move |head| !head.matches_only_by_name(&query)).await,
+        }
+    }
+
+    /// Whether a template that has changed during a deploy may have got that change from this repository. The reader's
+    /// own session has the workload from before the deploy, and `later` from after it.
+    pub(crate) async fn may_have_deployed(&self, watched: &Watched, later: &Session) -> CommandResult<bool> {
+        let workload = &watched.live.reference;
+        let Ok(query) = self.query(workload).await? else { return Ok(true) };
+        let merged = match self.render_merge(&query).await? {
+            Ok(merged) => merged,
+            Err(PlacementError::Absent { .. }) => return Ok(false),
+            Err(_) => return Ok(watched.source != Source::OfNamesake),
+        };
+
+        let before = &query.live;
+        let after = live_source(later, None, workload).await?;
+        let is_rendered = merged.may_have_changed(&before.workload, &after.workload);
+        if watched.source == Source::OfNamesake {
+            return Ok(is_rendered && merged.is_deployed_to(&after.workload));
+        }
+
+        // The command may have flags or commits that no render has.
+        let applied = after.applied_manifest();
+        if is_rendered || applied != before.applied_manifest() {
+            return Ok(true);
+        }
+        if applied.is_some() || watched.is_synced() {
+            return Ok(false);
+        }
+
+        // It may also apply the checkout in place of the merge.
+        let at_head = self.render(&self.head, &query, None).await?;
+        Ok(at_head.is_ok_and(|head| head.may_have_changed(&before.workload, &after.workload)))
+    }
+
+    async fn render_merge(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Rendition, PlacementError>> {
+        let at_head = self.render(&self.head, query, None).await?;
+        let Some(deployed) = self.deployed(query).await?.ok().filter(|deployed| deployed.has_advanced()) else {
+            return Ok(at_head);
+        };
+
+        // However a conflict is resolved, a manifest that the branch leaves alone is that of the deployed branch.
+        let merge = deployed.merge.as_ref().map_or(&deployed.branch.commit, |merge| &merge.tree);
+        self.render(merge, query, at_head.as_ref().ok()).await
+    }
+}
