@@ -158,7 +158,7 @@ impl World {
             std::fs::write(path(world.repository.path(), workload), format!("{:#}\n", file(workload, months))).unwrap();
         }
         world.git(&["add", "."]);
-        world.git(&["commit", "--quiet", "--message=Start"]);
+        world.git(&["commit", "--quiet", "--allow-empty", "--message=Start"]);
         world.sync().await;
         world.settle().await;
         world
@@ -283,6 +283,11 @@ impl World {
     /// Waits for the controllers. A StatefulSet does not replace a Pending pod, so the team deletes it.
     pub async fn settle(&self) {
         sleep(SETTLE_TIME).await;
+        let has_stateful_set = self.workloads > 1;
+        if !has_stateful_set {
+            return;
+        }
+
         let view = self.sandbox.view();
         let is_mended = self.read(1)["spec"]["template"]["spec"]["nodeSelector"][HOSTNAME] == NODE;
         for pod in self.pods(&view, 1).filter(|pod| is_mended && pod["spec"]["nodeName"].is_null()) {

@@ -4,7 +4,7 @@
 mod account;
 pub mod events;
 mod past;
-mod snapshot;
+pub mod snapshot;
 mod user;
 
 use std::collections::BTreeSet;

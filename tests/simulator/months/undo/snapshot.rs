@@ -88,7 +88,7 @@ pub fn write_amounts(manifest: &mut Value, amounts: &Amounts) {
     }
 }
 
-fn read_amounts(containers: &Value) -> Amounts {
+pub fn read_amounts(containers: &Value) -> Amounts {
     let app = items(containers).iter().find(|container| container["name"] == "app").unwrap_or(&Value::Null);
     Key::OF_APP.into_iter().map(|key| (key, key.read(app))).collect()
 }
