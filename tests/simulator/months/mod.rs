@@ -1,13 +1,14 @@
 //! Months in the life of a namespace: recommendation files that change, a git repository with a sync, and releases,
 //! reverts, scaling and kills between the commands. `intent.rs` keeps the account by which they are judged.
 //! `review/` has the months in which the values come from pull requests, and `undo/` those that end in an undo.
-//! `deploy.rs` judges what one deploy does to a workload that is not selected.
+//! `deploy.rs` judges what one deploy does to a workload that is not selected, and `teams/` adds a second team.
 
 mod cases;
 mod deploy;
 mod intent;
 mod review;
 mod steps;
+mod teams;
 mod undo;
 mod world;
 
