@@ -1,6 +1,7 @@
 //! Two teams in one cluster and one repository. The first team's commands, and those that they suggest, must never write
 //! what is the second team's (`runner.rs`), and must succeed unless the deploy concerns that team (`first.rs`).
 
+mod cases;
 mod first;
 mod runner;
 mod scenario;
