@@ -3,6 +3,7 @@
 
 mod cases;
 mod first;
+mod helm;
 mod runner;
 mod scenario;
 mod second;
@@ -64,4 +65,9 @@ fn a_second_team_neither_blocks_a_merge_nor_is_taken_along() {
 #[test]
 fn the_loop_works_beside_an_idle_team() {
     explore(&crate::seeds("SEEDS", 8).map(|seed| Scenario::draw(seed).idle()).collect::<Vec<_>>());
+}
+
+/// Advances the paused clock.
+async fn let_leases_expire() {
+    tokio::time::sleep(super::LEASE_EXPIRY).await;
 }
