@@ -15,6 +15,8 @@ pub(crate) enum StoreProblem {
 }
 
 const AGGREGATED: [&str; 2] = ["query aggregated metric", "adaptive metrics"];
+/// `VictoriaMetrics` goes on to name its memory "for concurrent requests", which is no sign of an overload.
+const OUT_OF_MEMORY: &str = "not enough memory";
 const OVERLOADED: [&str; 7] = [
     "rate limit",
     "rate exceeded",
@@ -24,7 +26,7 @@ const OVERLOADED: [&str; 7] = [
     "inflight",
     "too many unhealthy",
 ];
-const TOO_LARGE: [&str; 5] = ["truncat", "too long", "too large", "larger than max", "not enough memory"];
+const TOO_LARGE: [&str; 4] = ["truncat", "too long", "too large", "larger than max"];
 const LIMITS: [&str; 4] = ["too many", "exceed", "limit", "more than"];
 const UNITS: [&str; 8] = ["series", "samples", "chunk", "bytes", "points", "length", "size", "time range"];
 const OUTAGES: [&str; 6] =
@@ -40,6 +42,8 @@ impl StoreProblem {
 
         if has_any(&AGGREGATED) {
             Self::Aggregated
+        } else if text.contains(OUT_OF_MEMORY) {
+            Self::Size
         } else if has_any(&OVERLOADED) {
             Self::Temporary
         } else if has_any(&TOO_LARGE) || (is_limit && has_any(&UNITS)) {
@@ -84,6 +88,14 @@ mod tests {
     #[case::prometheus("query processing would load too many samples into memory in query execution", Size)]
     #[case::truncated("results truncated due to limit", Size)]
     #[case::victoria_metrics("too long query; got 17000 bytes; mustn't exceed `-search.maxQueryLen=16384` bytes", Size)]
+    #[case::victoria_metrics_memory(
+        "not enough memory for processing 90 data points; total available memory for concurrent requests: 800 bytes",
+        Size
+    )]
+    #[case::victoria_metrics_queue(
+        "couldn't start executing the request in 10 seconds, since -search.maxConcurrentRequests=2 concurrent requests are executed",
+        Temporary
+    )]
     #[case::mimir_length("the total query time range exceeds the limit (query length: 120h, limit: 48h)", Size)]
     #[case::mimir_queue("too many outstanding requests", Temporary)]
     #[case::a_rate("the request rate limit of 100 samples/s is exceeded", Temporary)]
