@@ -44,6 +44,8 @@ pub(super) struct AdoptionProgress {
     pub has_replaced_pod: bool,
     /// The run has a pending admission policy, which applies again if the adoption fails.
     pub has_pending_policy: bool,
+    /// A rollback has begun in this reconcile. The engine removes that policy before the next one, if the run is open.
+    pub awaits_policy_removal: bool,
     /// The template has its old values again.
     pub is_restored: bool,
     /// The resources that this process has written to the template.

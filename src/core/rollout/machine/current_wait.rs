@@ -72,11 +72,12 @@ pub(super) fn current_wait(
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
             let restores_admission_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::needs_restore);
+            let awaits_policy = restores_admission_policy || rollout.adopting.awaits_policy_removal;
             let persistence_wait = WaitingOn { reason: WaitReason::Persistence, since: *since, until: None };
             pod_wait()
                 .or_else(|| lost_patch_wait(rollout, observation))
                 .or_else(|| eviction_wait(rollout, observation))
-                .or(restores_admission_policy.then_some(persistence_wait))
+                .or(awaits_policy.then_some(persistence_wait))
         }
         Stage::Stepping { .. } => {
             pod_wait().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))

@@ -374,6 +374,9 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Progress {
+        let has_just_begun = out.entries.iter().any(|entry| matches!(entry, Entry::RollbackStarted { .. }));
+        self.adopting.awaits_policy_removal = has_just_begun && self.adopting.has_pending_policy;
+
         let keeps_adoption = self.run.keeps_adoption();
         let progress = if keeps_adoption { Progress::Continue } else { self.restore_template(observation, out) };
         if progress.blocks() {
@@ -390,7 +393,7 @@ impl Rollout {
         if !is_abort && matches!(cause, Cause::Requested { .. }) {
             self.roll_back_inheriting_pods(observation, out);
         }
-        if !is_policy_restored || self.counts.restoring > 0 {
+        if !is_policy_restored || self.adopting.awaits_policy_removal || self.counts.restoring > 0 {
             return Progress::Waiting;
         }
         // An abort does not wait for the replacements of evicted pods.
