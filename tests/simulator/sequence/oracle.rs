@@ -8,7 +8,7 @@ use super::cluster::{Pod, Snapshot};
 use super::execution::{End, Observed, Target};
 use super::history::{LastRun, is_validated};
 use super::steps::{Command, Deploy, Fleet, NAMES, Persist, Rollout, SIDECAR, Startup, Trouble, Verb};
-use crate::command_line::{items, parse_change};
+use crate::command_line::{items, parse_change, text};
 use crate::invariants::{Invariant, Violation, contains};
 use crate::process::CONTEXTS;
 
@@ -31,6 +31,17 @@ fn require(holds: bool, message: impl FnOnce() -> String) -> Finding {
 fn no_pod(snapshot: &Snapshot, problem: &str, has_problem: impl Fn(&Pod) -> bool) -> Finding {
     let pod = snapshot.pods.iter().find(|pod| has_problem(pod));
     pod.map_or(Ok(()), |pod| Err(format!("{} {problem}; it has {}", pod.name, pod.actual)))
+}
+
+/// In the only units that sequences use: millicores, or mebibytes.
+fn amount(resources: &Value, pointer: &str) -> Option<u64> {
+    let quantity = resources.pointer(pointer)?.as_str()?;
+    quantity.strip_suffix('m').or(quantity.strip_suffix("Mi"))?.parse().ok()
+}
+
+fn has_higher_value(new: &Value, old: &Value) -> bool {
+    let pointers = ["/requests/cpu", "/requests/memory", "/limits/memory"];
+    pointers.iter().any(|pointer| amount(new, pointer).zip(amount(old, pointer)).is_some_and(|(new, old)| new > old))
 }
 
 /// One workload of one command.
@@ -189,9 +200,19 @@ impl Oracle<'_> {
         let listed = self.observed.event(self.target, "Result").map_or(&[][..], |result| items(&result.json["pods"]));
         let is_named = |pod: &Pod| listed.iter().any(|item| item["uid"] == pod.uid && item["state"] == "NotRestored");
         let has_changed = |pod: &Pod| self.before.pod(&pod.uid).is_some_and(|old| old.spec != pod.spec);
-        no_pod(self.settled, "stays resized", |pod| has_changed(pod) && !is_named(pod))?;
+        no_pod(self.settled, "stays resized", |pod| {
+            has_changed(pod) && !is_named(pod) && !self.keeps_named_raise(pod)
+        })?;
         require(self.after.template == self.before.template, || format!("the template has {}", self.after.template))?;
         require(self.after.policies.len() >= self.before.policies.len(), || "its policy is gone".to_owned())
+    }
+
+    /// A failed adoption takes no validated increase away from a pod, but a notice must have that pod's name.
+    fn keeps_named_raise(&self, pod: &Pod) -> bool {
+        let is_raised = self.before.pod(&pod.uid).is_some_and(|old| has_higher_value(&pod.spec, &old.spec));
+        let has_run_values = self.earlier_run.is_some_and(|run| pod.has(&run.values));
+        let mut notices = self.observed.events.iter().filter(|event| event.json["kind"] == "Notice");
+        is_raised && has_run_values && notices.any(|notice| text(&notice.json["message"]).contains(&pod.name))
     }
 
     fn adopts_current_values(&self) -> Finding {

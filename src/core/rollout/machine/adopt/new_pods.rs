@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::{block_values, not_persisted_warning};
+use crate::core::base::name_list::name_list;
 use crate::core::base::time::ConnectedInstant;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::contains_values;
@@ -24,6 +25,8 @@ use crate::core::rollout::observation::{Observation, ObservedWorkload};
 
 /// How long a stop waits for the new pods to be restored. After that, the run stays open for `resume`.
 const RESTORE_GRACE: Duration = Duration::from_secs(20);
+
+const MAX_NAMES: usize = 10;
 
 /// How far the new pods are. A resumed adoption starts with the step that its recorded pods make up.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -231,8 +234,22 @@ impl Rollout {
         if !restored.is_empty() {
             out.info(format!("restored the pods that were resized for the adoption: {}", restored.len()));
         }
+        self.report_kept_raises(out);
         self.end_with_unrestored(self.outcome_without_adoption(), not_restored, out);
         Progress::Changed
+    }
+
+    /// Names the pods that a failed `adopt` has resized, and that [`Self::give_up_adoption`] has left as they are.
+    fn report_kept_raises(&self, out: &mut PendingOutput) {
+        let kept = self.adoption_pods().filter(|(_, pod)| pod.is_selected_and_present());
+        let mut names = kept.map(|(uid, _)| &self.run.pods[uid].name).collect::<Vec<_>>();
+        if names.is_empty() || !self.is_adopt_command() {
+            return;
+        }
+
+        names.sort();
+        let names = name_list(names, MAX_NAMES);
+        out.warn(format!("these pods stay resized, because restoring them would lower a value: {names}"));
     }
 
     /// How a validated run ends if its values do not reach the template.
