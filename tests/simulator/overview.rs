@@ -116,3 +116,33 @@ async fn requests_of_list(shop: &Shop) -> usize {
     shop.screen("status -A", 0).await;
     shop.sandbox.requests().len()
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_json_lists_a_job_after_its_cron_job() {
+    let shop = Shop::empty(SandboxConfig::default()).await;
+    let container = json!({"name": "app", "image": "x", "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}}});
+    let job_spec = json!({"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}});
+    let spec = json!({"schedule": "@daily", "jobTemplate": {"spec": job_spec}});
+    let metadata = json!({"name": "report", "namespace": NAMESPACE});
+    let cron_job = json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec});
+    let uid = shop.sandbox.apply(cron_job).await.unwrap()["metadata"]["uid"].take();
+
+    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "report", "uid": uid, "controller": true});
+    let metadata = json!({"name": "report-1", "namespace": NAMESPACE, "ownerReferences": [owner]});
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": job_spec});
+    shop.sandbox.apply(job).await.unwrap();
+    sleep(Duration::from_mins(2)).await;
+
+    let list = shop.document("status").await;
+    let rows = list["workloads"].as_array().unwrap();
+    let owners = rows.iter().map(|row| json!([row["workload"]["name"], row["cronJob"]])).collect::<Vec<_>>();
+    assert_eq!(owners, [json!(["report", null]), json!(["report-1", "report"])]);
+
+    let named = shop.document("status cronjob/report job/report-1").await;
+    assert_eq!(named["workloads"].as_array().unwrap().len(), 2, "{named:#}");
+
+    for line in ["status", "status -o wide", "status -o csv"] {
+        let screen = shop.screen(line, 0).await;
+        assert!(screen.contains("report") && !screen.contains("report-1"), "{screen}");
+    }
+}

@@ -42,6 +42,8 @@ pub(crate) struct Inventory {
 pub(crate) struct ListedWorkload {
     pub view: WorkloadView,
     pub pods: Vec<PodView>,
+    /// Those that [`Inventory::group_jobs`] has moved to this `CronJob`, by name.
+    pub jobs: Vec<Self>,
 }
 
 pub(crate) struct ListedPod {
@@ -104,7 +106,7 @@ impl KubeCluster {
         for view in views {
             let pods = view.pod_owners.iter().filter_map(|owner| by_owner.remove(owner.as_str())).flatten();
             let pods = pods.map(|pod| pod.view).collect();
-            workloads.insert(view.uid.clone(), ListedWorkload { view, pods });
+            workloads.insert(view.uid.clone(), ListedWorkload { view, pods, jobs: Vec::new() });
         }
         Ok(Inventory { workloads, other_pods: by_owner.into_values().flatten().collect(), gaps, no_usage, reports })
     }
@@ -125,8 +127,15 @@ fn cron_job_of(job: &WorkloadView) -> Option<&String> {
     job.progress.cron_job.as_ref().map(|owner| &owner.uid)
 }
 
+impl ListedWorkload {
+    /// The Jobs whose pods count for this `CronJob`: the unfinished ones, and the failures since its last success.
+    pub(crate) fn open_jobs(&self) -> impl Iterator<Item = &Self> {
+        self.jobs.iter().filter(|job| self.view.pod_owners.contains(&job.view.uid))
+    }
+}
+
 impl Inventory {
-    /// Gives each `CronJob` the pods of its Jobs, which leave the list unless they are `named`.
+    /// Gives each `CronJob` the pods of its Jobs, which move from the list into it unless they are `named`.
     pub(crate) fn group_jobs(&mut self, named: &[WorkloadRef]) {
         let mut by_cron_job = BTreeMap::<String, Vec<String>>::new();
         for (uid, ListedWorkload { view, .. }) in &self.workloads {
@@ -143,12 +152,14 @@ impl Inventory {
             let view = cron_job.view.with_jobs(&jobs.iter().map(|job| &job.view).collect::<Vec<_>>());
             let pods = jobs.iter().flat_map(|job| &job.pods).filter(|pod| view.owns(pod)).cloned().collect();
 
+            let mut jobs = Vec::new();
             for job in job_uids {
                 if !named.contains(&self.workloads[&job].view.reference) {
-                    self.workloads.remove(&job);
+                    jobs.extend(self.workloads.remove(&job));
                 }
             }
-            self.workloads.insert(uid, ListedWorkload { view, pods });
+            jobs.sort_by(|one, other| one.view.reference.cmp(&other.view.reference));
+            self.workloads.insert(uid, ListedWorkload { view, pods, jobs });
         }
     }
 }

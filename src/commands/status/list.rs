@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use jiff::Timestamp;
 
 use super::findings::{Throttling, read_throttling};
 use super::{StatusArgs, detached, evictions, read_present, record_only_warning, verify};
@@ -162,7 +163,8 @@ impl Listing {
             workloads.retain(|_, one| names.is_empty() || names.contains(&one.view.reference));
             self.pending
                 .retain(|eviction| workloads.values().flat_map(|one| &one.pods).any(|pod| pod.uid == eviction.pod.uid));
-            listed.extend(workloads.values().map(|one| one.view.reference.clone()));
+            let jobs = workloads.values().flat_map(|one| &one.jobs);
+            listed.extend(workloads.values().chain(jobs).map(|one| one.view.reference.clone()));
         }
         self.runs.retain(|row| names.contains(&row.workload) || listed.contains(&row.workload));
         self.detached.retain(|pod| names.contains(&pod.workload) || listed.contains(&pod.workload));
@@ -187,7 +189,7 @@ impl Listing {
 
         let Some(mut overview) = other.overview else { return };
         if let Some(context) = context {
-            overview.rows.iter_mut().for_each(|row| row.context = Some(context.clone()));
+            overview.rows.iter_mut().for_each(|row| row.set_context(context));
             overview.notes.iter_mut().for_each(|note| *note = format!("context {context}: {note}"));
         }
         self.overview.get_or_insert_default().add(overview);
@@ -260,14 +262,16 @@ async fn overview(
     let no_record = Record::default();
     let runs = runs.iter().map(|row| (&row.uid, row)).collect::<BTreeMap<_, _>>();
     let mut overview = Overview { lacks_throttling: !args.verify || throttling.gap.is_some(), ..Overview::default() };
-    for ListedWorkload { view, pods } in inventory.workloads.values() {
-        let run = runs.get(&view.uid);
-        let record = run.and_then(|run| run.record.as_ref().ok()).unwrap_or(&no_record);
+    for listed in inventory.workloads.values() {
+        let ListedWorkload { view, pods, .. } = listed;
         let throttled = throttling.by_workload.remove(&view.reference).unwrap_or_default();
         let reports = Reports { throttled, ..inventory.reports.of(&view.reference) };
 
-        let symptom = run.and_then(|run| symptom(run.follow_up.as_ref()?));
-        let mut row = WorkloadOverview { symptom, ..WorkloadOverview::of(view, pods, record, &reports, now) };
+        let mut row = workload_row(listed, &runs, &reports, now);
+        for job in listed.open_jobs() {
+            let job_row = workload_row(job, &runs, &inventory.reports.of(&job.view.reference), now);
+            row.jobs.extend(Some(job_row).filter(|row| !row.has_finished(&job.view)));
+        }
         if session.output.output == OutputFormat::Csv {
             row.containers = ContainerOverview::all(view, pods);
         }
@@ -286,4 +290,18 @@ async fn overview(
     overview.notes.extend(inventory.reports.gaps.iter().cloned());
     overview.notes.extend(throttling.gap);
     Ok(overview)
+}
+
+/// `runs` are by the UID of their workload.
+fn workload_row(
+    listed: &ListedWorkload,
+    runs: &BTreeMap<&String, &StatusRow>,
+    reports: &Reports,
+    now: Timestamp,
+) -> WorkloadOverview {
+    let no_record = Record::default();
+    let run = runs.get(&listed.view.uid);
+    let record = run.and_then(|run| run.record.as_ref().ok()).unwrap_or(&no_record);
+    let symptom = run.and_then(|run| symptom(run.follow_up.as_ref()?));
+    WorkloadOverview { symptom, ..WorkloadOverview::of(&listed.view, &listed.pods, record, reports, now) }
 }

@@ -31,6 +31,10 @@ pub(crate) struct WorkloadOverview {
     pub symptom: Option<&'static str>,
     /// Only for `-o csv`.
     pub containers: BTreeMap<String, ContainerOverview>,
+    /// The name of the `CronJob` that owns this Job.
+    pub cron_job: Option<String>,
+    /// The Jobs of this `CronJob`. Its own figures include their pods, so only JSON lists them.
+    pub jobs: Vec<Self>,
 }
 
 /// The highest amounts of a container in any pod.
@@ -186,6 +190,15 @@ impl WorkloadOverview {
             troubles: subject.troubles(record, &[]),
             symptom: None,
             containers: BTreeMap::new(),
+            cron_job: workload.progress.cron_job.as_ref().map(|owner| owner.reference.name.clone()),
+            jobs: Vec::new(),
+        }
+    }
+
+    pub(crate) fn set_context(&mut self, context: &str) {
+        self.context = Some(context.to_owned());
+        for job in &mut self.jobs {
+            job.set_context(context);
         }
     }
 

@@ -208,7 +208,8 @@ impl Overview {
 
     /// Adds its fields beside `items`.
     pub(crate) fn add_to_json(&self, list: &mut Value) {
-        list["workloads"] = self.rows.iter().map(row_json).collect();
+        let rows = self.rows.iter().flat_map(|row| std::iter::once(row).chain(&row.jobs));
+        list["workloads"] = rows.map(row_json).collect();
         list["otherPods"] = json!({"count": self.other_pods, "inTrouble": self.others_in_trouble});
         list["throttlingChecked"] = json!(!self.lacks_throttling);
         list["notes"] = json!(self.notes);
@@ -241,6 +242,7 @@ fn row_json(row: &WorkloadOverview) -> Value {
     json!({
         "context": row.context,
         "workload": row.workload,
+        "cronJob": row.cron_job,
         "ready": row.ready,
         "replicas": row.replicas,
         "cpu": amounts_json(ResourceKey::RequestsCpu, &row.cpu),
