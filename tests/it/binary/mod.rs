@@ -42,6 +42,8 @@ mod prometheus;
 #[cfg(unix)]
 mod pull_request;
 mod recommend;
+#[cfg(unix)]
+mod released_json;
 mod report;
 #[cfg(unix)]
 mod review;

@@ -1,6 +1,7 @@
 //! The harness that runs the binary in an isolated environment, serves a sandbox cluster to it, and checks its output.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use crate::support::eventually::eventually_blocking;
 /// A temporary working and home directory, with a kubeconfig if there is a cluster.
 pub struct TestDir {
     pub dir: TempDir,
+    /// The built binary, unless a test runs that of a release.
+    pub program: PathBuf,
 }
 
 /// The output of a finished command.
@@ -24,7 +27,7 @@ pub struct CommandOutput {
 
 impl TestDir {
     pub fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap() }
+        Self { dir: tempfile::tempdir().unwrap(), program: env!("CARGO_BIN_EXE_kubectl-kapr").into() }
     }
 
     pub fn put(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -32,7 +35,7 @@ impl TestDir {
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-kapr"));
+        let mut command = Command::new(&self.program);
         command
             .args(args)
             .env_clear()
