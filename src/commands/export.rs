@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::values_path::parse_values_paths;
-use crate::cli::args::workload::parse;
+use crate::cli::args::workload::parse_all;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{print, write_stderr};
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
     let mode = Session::mode_of(output);
     let mut items = match &session {
-        Some(session) if args.source.is_empty() => vec![from_validated_run(args, session).await?],
+        Some(session) if args.source.is_empty() => from_validated_runs(args, session).await?,
         Some(session) => from_sources(args, &session.source_scope(), Some(session), mode).await?,
         None => from_sources(args, &offline_source_scope(kube)?, None, mode).await?,
     };
@@ -175,7 +175,8 @@ async fn from_sources(
     }
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);
-        let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];
+        let name = item.recommendation.workload.label(args.source.selection.shows_namespaces());
+        let header_lines = vec![format!("{name}: revision {revision} from {}", item.origin)];
         ExportItem {
             recommendation: item.recommendation,
             recommender_options: item.recommender_options,
@@ -186,11 +187,19 @@ async fn from_sources(
     Ok(selected.collect())
 }
 
-async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResult<ExportItem> {
+async fn from_validated_runs(args: &ExportArgs, session: &Session) -> CommandResult<Vec<ExportItem>> {
     if args.source.selection.workload.is_empty() {
         return Err(CommandError::usage("name a workload, or a recommendation with -f or --set"));
     }
-    let workload = parse(&args.source.selection.workload, &session.connection.namespace)?;
+
+    let mut items = Vec::new();
+    for workload in parse_all(&args.source.selection.workload, &session.connection.namespace)? {
+        items.push(from_validated_run(args, workload, session).await?);
+    }
+    Ok(items)
+}
+
+async fn from_validated_run(args: &ExportArgs, workload: WorkloadRef, session: &Session) -> CommandResult<ExportItem> {
     let record = read_workload_record(session, &workload).await?.record;
     let present = WorkloadState::read(session, &workload, record, true).await?;
     let (recommendation, run) = present.recommendation()?;
@@ -198,10 +207,11 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     present.warn(present.workload.as_ref().and_then(WorkloadView::owner).as_deref().map(owner_advice));
     let (number, revision) = (run.started.run, &run.started.revision);
     let at = run.validated_at().unwrap_or(run.ended).strftime("%Y-%m-%d %H:%M:%SZ");
+    let name = workload.label(args.source.selection.shows_namespaces());
     let header_lines = vec![if present.standing.validated.is_empty() {
-        format!("{workload}: restored by the rollback of run {number}")
+        format!("{name}: restored by the rollback of run {number}")
     } else {
-        format!("{workload}: revision {revision}, validated at {at} in run {number}, started by {}", run.by)
+        format!("{name}: revision {revision}, validated at {at} in run {number}, started by {}", run.by)
     }];
     Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }

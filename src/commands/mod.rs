@@ -226,7 +226,8 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
             args.ends_with_separator = words.last().is_some_and(|last| last == "--");
         }
         cli.kube.checkout_flags = cli.command.checkout_flags();
-        cli.kube.is_for_all_namespaces = cli.command.selection().is_some_and(|(_, selection)| selection.all_namespaces);
+        cli.kube.is_for_all_namespaces =
+            cli.command.selection().is_some_and(|(_, selection)| selection.may_span_namespaces());
         Ok(cli)
     };
     let parsed = try_parse(&words);

@@ -318,11 +318,14 @@ fn select_in_scope(
     // The namespace and workload of each entry that -n excludes, usable or not.
     let mut excluded = BTreeSet::new();
     if *is_namespace_given {
-        for loaded in recommendations.extract_if(.., |loaded| loaded.recommendation.workload.namespace != *namespace) {
+        let namespaces = sources.named.iter().map(|named| &named.namespace).chain([namespace]).collect::<BTreeSet<_>>();
+        for loaded in
+            recommendations.extract_if(.., |loaded| !namespaces.contains(&loaded.recommendation.workload.namespace))
+        {
             let workload = &loaded.recommendation.workload;
             excluded.insert((workload.namespace.clone(), workload.to_string()));
         }
-        for entry in unusable.extract_if(.., |entry| !entry.may_be_in(namespace)) {
+        for entry in unusable.extract_if(.., |entry| !namespaces.iter().any(|name| entry.may_be_in(name))) {
             excluded.insert((entry.namespace, entry.workload));
         }
     }

@@ -57,7 +57,7 @@ impl ControlRequest<'_> {
     async fn resolve(self, session: &Session) -> CommandResult<Loaded<ControlTarget>> {
         let args = &self.args.selection;
         if let Some(git) = self.branch {
-            let cuts = Box::pin(unmerged_cuts(git, args.all_namespaces, session)).await?;
+            let cuts = Box::pin(unmerged_cuts(git, args, session)).await?;
             return Ok(without_values(cuts.to_roll_back, cuts.is_partial));
         }
         if !self.args.is_fleet() {
@@ -86,6 +86,9 @@ impl ControlRequest<'_> {
     fn nothing_selected(self, session: &Session, is_partial: bool) -> String {
         match (self.branch, is_partial) {
             (Some(_), true) => "nothing was rolled back".to_owned(),
+            (Some(_), false) if !self.args.selection.names().is_empty() => {
+                "nothing to roll back: to undo merged values, omit --from git".to_owned()
+            }
             (Some(_), false) => "nothing to roll back: to undo merged values, name their workloads instead".to_owned(),
             (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
             (None, false) => {

@@ -11,7 +11,7 @@ use crate::cli::args::global::KubeFlags;
 use crate::cli::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::cli::args::resources::ResourceFlags;
 use crate::cli::args::selection::SelectionArgs;
-use crate::cli::args::workload::{parse_all, parse_in_file};
+use crate::cli::args::workload::{namespace_of, parse_all, parse_in_file};
 use crate::cli::environment::{self, Scope, Stream};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::progress;
@@ -93,7 +93,10 @@ impl SourceArgs {
         mut named: Vec<WorkloadRef>,
         scope: &SourceScope,
     ) -> CommandResult<()> {
-        for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.selection.filename.is_empty()) {
+        let qualified = self.selection.names().iter().filter(|word| namespace_of(word).is_some());
+        let qualified = parse_in_file(&qualified.cloned().collect::<Vec<_>>(), &scope.namespace)?;
+        let may_infer = !scope.is_namespace_given && !self.selection.filename.is_empty();
+        for named in named.iter_mut().filter(|named| may_infer && !qualified.contains(named)) {
             // Without -n, a name that the file has in only one namespace needs none.
             let listed = recommendations.iter().map(|loaded| &loaded.recommendation.workload);
             let same_name = listed.filter(|other| (other.kind, &other.name) == (named.kind, &named.name));
@@ -108,7 +111,7 @@ impl SourceArgs {
         let missing = named.iter().find(is_missing);
         if missing.is_some() || recommendations.is_empty() {
             let named = missing.map(ToString::to_string).unwrap_or_default();
-            let namespace = &scope.namespace;
+            let namespace = missing.map_or(&scope.namespace, |missing| &missing.namespace);
             return Err(CommandError::usage(format!(
                 "no recommendation was found for {named} in namespace {namespace:?}"
             )));
@@ -194,7 +197,10 @@ impl SourceArgs {
                 let session = session.ok_or_else(|| vpas::no_cluster(Suggestion::list("vpa", namespace)))?;
                 self.load_own_vpas(chosen, session).await
             }
-            ([], [], Some(from)) => vpas::load_named(from, namespace, session).await.map(Loaded::whole),
+            ([], [], Some(from)) => {
+                let namespace = chosen.first().map_or(namespace, |workload| &workload.namespace);
+                vpas::load_named(from, namespace, session).await.map(Loaded::whole)
+            }
             (files, [], None) => {
                 let sources = Sources {
                     files,

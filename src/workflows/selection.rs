@@ -9,7 +9,7 @@ use futures::stream::{StreamExt as _, iter};
 
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::args::selector;
-use crate::cli::args::workload::parse_all;
+use crate::cli::args::workload::{namespace_of, parse_all};
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::discovery::namespace_exists;
@@ -84,6 +84,24 @@ pub(crate) async fn list_in_scope<T>(
     list: impl AsyncFn(Option<&str>) -> CommandResult<Vec<T>>,
 ) -> CommandResult<Listed<T>> {
     list_with_candidates(session, all_namespaces, async || Ok(BTreeSet::new()), list).await
+}
+
+/// Like [`list_in_scope`], but if workloads are named, it calls `list` for each of their namespaces.
+pub(crate) async fn list_selected<T>(
+    args: &SelectionArgs,
+    session: &Session,
+    list: impl AsyncFn(Option<&str>) -> CommandResult<Vec<T>>,
+) -> CommandResult<Listed<T>> {
+    if !args.has_qualified_names() {
+        return list_in_scope(session, args.all_namespaces, list).await;
+    }
+
+    let namespaces = args.names().iter().map(|word| namespace_of(word).unwrap_or(&session.connection.namespace));
+    let mut items = Vec::new();
+    for namespace in namespaces.collect::<BTreeSet<_>>() {
+        items.extend(Box::pin(list(Some(namespace))).await?);
+    }
+    Ok(Listed::whole(items))
 }
 
 /// Like [`list_in_scope`]. `candidates` gives further namespaces to try, if the user may not list the whole cluster.
@@ -196,6 +214,8 @@ pub(crate) async fn matching(
 pub(crate) fn scope_name(args: &SelectionArgs, session: &Session) -> String {
     if args.all_namespaces {
         "any namespace".to_owned()
+    } else if args.has_qualified_names() {
+        "the named namespaces".to_owned()
     } else {
         format!("namespace {:?}", session.connection.namespace)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::selection::{Listed, list_in_scope, scope_name};
+use super::selection::{Listed, list_selected, scope_name};
 use crate::cli::args::selection::{SelectionArgs, VPA_TYPES};
 use crate::cli::session::Session;
 use crate::cluster::ClusterError;
@@ -47,7 +47,7 @@ pub(super) async fn load_own(
     session: &Session,
 ) -> CommandResult<OwnVpas> {
     let list = async |namespace: Option<&str>| list_vpas(&session.connection.read, namespace).await.map_err(unreadable);
-    let Listed { items, unread } = list_in_scope(session, args.all_namespaces, list).await?;
+    let Listed { items, unread } = list_selected(args, session, list).await?;
     if items.is_empty() {
         let message = format!("there is no VerticalPodAutoscaler in {}", scope_name(args, session));
         return Err(CommandError::refused(message).hint("pass a file with -f, or values with --set"));

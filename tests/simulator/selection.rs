@@ -85,6 +85,10 @@ impl Shop {
 #[rstest]
 #[case("deploy/web deploy/api --set requests.cpu=150m", "shop/api shop/web")]
 #[case("deployment web api -n pay --requests cpu=150m", "pay/api pay/web")]
+#[case("pay/deploy/web deploy/web shop/deploy/web --requests cpu=150m", "pay/web shop/web")]
+#[case("shop/deploy/web deploy/api -n pay --set requests.cpu=150m", "pay/api shop/web")]
+#[case("pay/deploy/web shop/deploy/web --from vpa", "pay/web shop/web")]
+#[case("pay/deploy/web --from vpa/sizer", "pay/web")]
 #[case("-l app=web --requests cpu=150m", "shop/web")]
 #[case("deployments -l app --set app=requests.cpu=150m", "shop/api shop/web")]
 #[case("-A -l app=api --set requests.cpu=150m", "pay/api shop/api")]
@@ -111,6 +115,7 @@ async fn plan_job_and_rollout_select_the_same_workloads(#[case] selection: &str,
 }
 
 #[rstest]
+#[case("pay/deploy/web shop/deploy/api", "pay/web shop/api")]
 #[case("--all", "shop/api shop/web")]
 #[case("--all -A", EVERY_WORKLOAD)]
 #[case("-l app=web -n pay", "pay/web")]
@@ -125,6 +130,9 @@ async fn adopt_writes_the_selected_templates(#[case] selection: &str, #[case] ex
 }
 
 #[rstest]
+#[case("resume pay/deploy/web shop/deploy/web", 2)]
+#[case("abort pay/deploy/web", 3)]
+#[case("rollback pay/deploy/web deploy/web", 2)]
 #[case("resume --all", 2)]
 #[case("resume --all -A", 0)]
 #[case("resume -l app=web", 3)]
@@ -161,7 +169,7 @@ async fn a_control_command_ends_the_selected_runs(#[case] line: &str, #[case] st
 #[case::files_and_labels(&["adopt", "rollback", "resume", "abort"], "-l app -f x.yaml")]
 #[case::files(&["status", "recommend", "history", "denied", "report"], "-f x.yaml")]
 #[case::branch(&["resume", "abort", "status", "recommend", "history", "denied", "report"], "--from git")]
-#[case::branch_and_names(&["adopt", "rollback"], "deploy/web --from git")]
+#[case::branch_and_names(&["adopt"], "deploy/web --from git")]
 #[case::vpas(&["adopt", "rollback", "resume", "abort", "commit"], "--from vpa")]
 #[case::one_vpa_of_the_cluster(&["plan", "rollout", "job"], "-A --from vpa/sizer")]
 #[case::several_names(&["history", "report", "denied"], "deploy/web deploy/api")]

@@ -28,6 +28,6 @@ pub struct ControlArgs {
 impl ControlArgs {
     /// Whether the arguments can select more than one workload.
     pub(crate) fn is_fleet(&self) -> bool {
-        self.fleet.is_set() || self.selection.may_select_several()
+        self.fleet.is_set() || self.selection.is_git() || self.selection.may_select_several()
     }
 }

@@ -1,7 +1,7 @@
 //! A pod in place of a workload, as an alert names it. Commands that show a workload take the pod's. The others refuse,
 //! because they would act on more than was named, and print the command for that workload.
 
-use super::workload::require_valid_name;
+use super::workload::{namespace_of, require_valid_name};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 
 /// The error of workload arguments that name pods.
@@ -20,7 +20,7 @@ pub(crate) fn is_pod_type(word: &str) -> bool {
 /// The name in `pod/NAME`.
 pub(crate) fn pod_name(word: &str) -> Option<&str> {
     let (kind, name) = word.split_once('/')?;
-    is_pod_type(kind).then_some(name)
+    (is_pod_type(kind) && namespace_of(word).is_none()).then_some(name)
 }
 
 /// Fails with [`NamedPods`] for `pod/NAME…` and `pod NAME…`.

@@ -10,7 +10,7 @@ use clap_complete::ArgValueCompleter;
 
 use super::git::FROM_GIT;
 use super::selector::parse_selector;
-use super::workload::parse;
+use super::workload::{namespace_of, parse, validate_qualified};
 use crate::core::model::workload::WorkloadKind;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -20,7 +20,7 @@ pub(crate) const VPA_TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "vertic
 
 #[derive(Args, Clone, Debug, Default)]
 pub struct SelectionArgs {
-    /// The workloads, as TYPE/NAME or TYPE NAME
+    /// The workloads, as [NAMESPACE/]TYPE/NAME or TYPE NAME
     #[arg(value_name = "TYPE/NAME", add = ArgValueCompleter::new(super::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select the workloads that have these labels
@@ -137,7 +137,7 @@ impl Forms {
             ),
             "export" | "revision" => new(&[Names, Files, Git, OwnVpas, OtherSource], IN_ANY_SOURCE, &[], NoSource),
             "adopt" => new(&[Names, Labels, All, Files, Git], NAMES_IN_FILES, &[All, Labels, Git], Refused),
-            "rollback" => new(&[Names, Labels, Files, Git], NAMES_IN_FILES, &[Git], Refused),
+            "rollback" => new(&[Names, Labels, Files, Git], &[(Names, Files), (Names, Git)], &[Git], Refused),
             "resume" | "abort" => new(&[Names, Labels, All, Files], NAMES_IN_FILES, &[All, Labels], Refused),
             "commit" => new(&[Names, Files, Git], &[(Names, Files), (Names, Git)], &[Git], Everything),
             "status" | "recommend" => new(&[Names, Labels], &[], &[Labels], Everything),
@@ -200,6 +200,22 @@ impl SelectionArgs {
         if self.kinds().is_some() { &[] } else { &self.workload }
     }
 
+    /// Whether a name has the form `NAMESPACE/TYPE/NAME`.
+    pub(crate) fn has_qualified_names(&self) -> bool {
+        self.workload.iter().any(|word| namespace_of(word).is_some())
+    }
+
+    /// Whether `-A` or the names reach beyond `-n`, so that the output needs the namespace of each workload.
+    pub(crate) fn shows_namespaces(&self) -> bool {
+        self.all_namespaces || self.has_qualified_names()
+    }
+
+    /// Whether the command may read a branch for several namespaces, all of which its merge then changes.
+    pub(crate) fn may_span_namespaces(&self) -> bool {
+        let names_differ = self.workload.windows(2).any(|pair| namespace_of(&pair[0]) != namespace_of(&pair[1]));
+        self.all_namespaces || (self.is_git() && names_differ)
+    }
+
     /// Whether the cluster decides which workloads there are, so that the user cannot leave out one that is refused.
     pub(crate) fn is_listed(&self) -> bool {
         self.selector.is_some() || self.all || self.all_namespaces || (self.is_own_vpas() && self.workload.is_empty())
@@ -256,6 +272,7 @@ impl SelectionArgs {
                 CommandError::usage(format!("{command} requires a workload, such as deployment/web")).hint(accepted)
             );
         }
+        self.workload.iter().try_for_each(|word| validate_qualified(word))?;
         self.validate_kinds(command)?;
         if self.all_namespaces { validate_all_namespaces(command, &forms, &ways) } else { Ok(()) }
     }
@@ -301,7 +318,8 @@ fn validate_all_namespaces(command: &str, forms: &Forms, ways: &[Way]) -> Comman
         return Err(CommandError::usage(format!("{command} does not take -A")).hint("name the namespace with -n"));
     }
     if ways.contains(&Way::Names) {
-        return Err(CommandError::usage("-A cannot be used with a workload name").hint("name its namespace with -n"));
+        return Err(CommandError::usage("-A cannot be used with a workload name")
+            .hint("omit -A, and name its namespace with -n or as NAMESPACE/TYPE/NAME"));
     }
 
     let is_everything = ways.is_empty() && forms.when_empty == WhenEmpty::Everything;

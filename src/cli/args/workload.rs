@@ -1,14 +1,17 @@
-//! Workload arguments in kubectl's `TYPE/NAME` or `TYPE NAME` form.
+//! Workload arguments in kubectl's `TYPE/NAME` or `TYPE NAME` form, or as `NAMESPACE/TYPE/NAME`, which `-n` does not affect.
 
 use clap::Args;
 
-use super::pod::refuse_pods;
+use super::pod::{pod_name, refuse_pods};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
 use crate::error::CommandError;
 
 pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
+
+const QUALIFIED_FORM: &str = "with a namespace, write NAMESPACE/TYPE/NAME, such as shop/deployment/web";
+const MAX_NAMESPACE_LEN: usize = 63;
 
 /// The workload on the command line.
 #[derive(Args, Clone, Debug)]
@@ -29,7 +32,38 @@ pub(crate) fn full_name(workload: &WorkloadRef) -> String {
     format!("{}.{}/{}", workload.kind.singular(), workload.kind.group(), workload.name)
 }
 
-/// Parses `TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
+/// The namespace in `NAMESPACE/TYPE/NAME`.
+pub(crate) fn namespace_of(word: &str) -> Option<&str> {
+    let (namespace, rest) = word.split_once('/')?;
+    (rest.matches('/').count() == 1).then_some(namespace)
+}
+
+/// The `TYPE/NAME` in `NAMESPACE/TYPE/NAME`. Any other word is unchanged.
+pub(crate) fn without_namespace(word: &str) -> &str {
+    namespace_of(word).map_or(word, |namespace| &word[namespace.len() + 1..])
+}
+
+/// Refuses a malformed `NAMESPACE/TYPE/NAME`, whatever its type. Any other word passes.
+pub(crate) fn validate_qualified(word: &str) -> Result<(), CommandError> {
+    let Some(namespace) = namespace_of(word) else { return Ok(()) };
+    if word.split('/').any(str::is_empty) {
+        return Err(CommandError::usage(format!("{word:?} names no workload")).hint(QUALIFIED_FORM));
+    }
+    if !is_valid_name(namespace, MAX_NAMESPACE_LEN) || namespace.contains('.') {
+        let message = format!(
+            "{namespace:?} is not a valid namespace: lower-case letters, digits and '-' only, at most \
+             {MAX_NAMESPACE_LEN} characters"
+        );
+        return Err(CommandError::usage(message).hint(QUALIFIED_FORM));
+    }
+    if let Some(pod) = pod_name(without_namespace(word)) {
+        require_valid_name(pod)?;
+        return Err(CommandError::usage(format!("{word:?} is a pod: write pod/{pod} -n {namespace}")));
+    }
+    Ok(())
+}
+
+/// Parses `[NAMESPACE/]TYPE/NAME…` or `TYPE NAME…`, dropping duplicates.
 pub(crate) fn parse_all(words: &[String], namespace: &str) -> Result<Vec<WorkloadRef>, CommandError> {
     parse_each(words, namespace, None)
 }
@@ -59,7 +93,7 @@ fn parse_each(words: &[String], namespace: &str, also: Option<WorkloadKind>) -> 
 /// Whether the words name a type that is neither a pod nor a workload that can be resized.
 pub(crate) fn names_other_type(words: &[String]) -> bool {
     let leading = words.first().filter(|word| words.len() > 1 && !word.contains('/')).map(String::as_str);
-    let mut types = words.iter().filter_map(|word| Some(word.split_once('/')?.0)).chain(leading);
+    let mut types = words.iter().filter_map(|word| Some(without_namespace(word).split_once('/')?.0)).chain(leading);
     refuse_pods(words, "").is_ok() && types.any(|kind| WorkloadKind::parse(kind).is_none())
 }
 
@@ -74,6 +108,15 @@ pub(crate) fn parse_with(
     namespace: &str,
     also: Option<WorkloadKind>,
 ) -> Result<WorkloadRef, CommandError> {
+    if let [word] = words
+        && let Some(own) = namespace_of(word)
+    {
+        validate_qualified(word)?;
+        let parsed = parse_with(&[without_namespace(word).to_owned()], own, also);
+        let starts_with_type = WorkloadKind::parse(own).is_some();
+        return parsed.map_err(|error| if starts_with_type { error.hint(QUALIFIED_FORM) } else { error });
+    }
+
     // For users who type `rollout undo`, as in kubectl.
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));
@@ -83,6 +126,7 @@ pub(crate) fn parse_with(
         CommandError::usage(format!("{words:?} names no workload: write TYPE/NAME, such as deployment/web"))
     };
     let (kind, name) = match words {
+        [one] if one.matches('/').count() > 2 => return Err(unnamed().hint(QUALIFIED_FORM)),
         [one] => one.split_once('/').ok_or_else(unnamed)?,
         [kind, name] if !name.contains('/') => (kind.as_str(), name.as_str()),
         _ => return Err(unnamed()),
@@ -128,6 +172,9 @@ mod tests {
     #[case("sts web", "shop statefulset/web")]
     #[case("DaemonSet/agent", "shop daemonset/agent")]
     #[case("jobs.batch/import", "shop job/import")]
+    #[case("pay/deploy/web", "pay deployment/web")]
+    #[case("job/deployments.apps/web", "job deployment/web")]
+    #[case("pods/sts/web", "pods statefulset/web")]
     fn accepts_kubectl_forms(#[case] text: &str, #[case] want: &str) {
         assert_eq!(parse_line(text).unwrap(), want);
     }

@@ -270,7 +270,7 @@ fn context_name(session: &Session) -> &str {
 /// The name of a workload in the output, with its context and namespace if the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
     let context = args.contexts_arg.is_set().then(|| format!("context {}", context_name(session)));
-    let namespace = (args.selection.all_namespaces || workload.namespace != session.connection.namespace)
+    let namespace = (args.selection.shows_namespaces() || workload.namespace != session.connection.namespace)
         .then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
     if scope.is_empty() { workload.to_string() } else { format!("{workload} ({scope})") }

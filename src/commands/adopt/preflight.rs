@@ -47,7 +47,8 @@ impl<'a> Checked<'a> {
         let session = target.session;
         let Adoptable { workload, warnings, .. } = &target.adoptable;
         let name = workload.reference.to_string();
-        let label = workload.reference.label(args.selection.all_namespaces);
+        let is_elsewhere = workload.reference.namespace != session.connection.namespace;
+        let label = workload.reference.label(is_elsewhere || args.selection.shows_namespaces());
         let warnings = warnings.iter().map(|warning| {
             warning.strip_prefix(&name).map_or_else(|| format!("{label}: {warning}"), |rest| format!("{label}{rest}"))
         });
@@ -131,7 +132,7 @@ pub(super) async fn check_all<'a>(
             {
                 AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
             }
-            Err(error) if args.contexts_arg.is_set() || args.selection.all_namespaces => {
+            Err(error) if args.contexts_arg.is_set() || args.selection.shows_namespaces() => {
                 let label = label(args, session, &reference);
                 return Err(CommandError::from(error).hint(format!("the affected workload is {label}")));
             }

@@ -58,7 +58,7 @@ use crate::workflows::renderers::tools_for;
 #[derive(Args, Clone, Debug, Default)]
 #[command(
     after_help = crate::cli::args::examples::COMMIT,
-    mut_arg("workload", |arg| arg.help("The workloads, as TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run")),
+    mut_arg("workload", |arg| arg.help("The workloads, as [NAMESPACE/]TYPE/NAME… or TYPE NAME…; by default, all in the namespace with a validated run")),
     mut_arg("all_namespaces", |arg| arg.help("All workloads with a validated run, in all namespaces")),
     mut_arg("filename", |arg| with_help(
         arg,

@@ -51,10 +51,10 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
             continue;
         }
         if present.standing.values_with_all_restored().is_empty() {
-            return Err(present.standing.refusal(&present.reference).into());
+            return Err(placed(args, &present.reference, present.standing.refusal(&present.reference).into()));
         }
         if !present.is_undoing() {
-            reject_unhealthy(args, &present)?;
+            reject_unhealthy(args, &present).map_err(|error| placed(args, &present.reference, error))?;
         }
         selected.push(present);
     }
@@ -83,6 +83,11 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
         }
     }
     Ok(Selection { selected, refused, is_partial })
+}
+
+/// Tells a named workload from its namesakes.
+fn placed(args: &CommitArgs, workload: &WorkloadRef, error: CommandError) -> CommandError {
+    if args.selection.has_qualified_names() { error.in_namespace(&workload.namespace) } else { error }
 }
 
 /// A merge may take an increase away from a workload that has had no run. A role for records alone does not show them.
@@ -134,7 +139,11 @@ pub(super) fn reject_unhealthy(args: &CommitArgs, present: &WorkloadState) -> Co
     {
         return Err(refusal.into());
     }
-    warn(recheck::describe(&present.unhealthy).map(|crashes| format!("{}: {crashes}", present.reference)).as_slice());
+    warn(
+        recheck::describe(&present.unhealthy)
+            .map(|crashes| format!("{}: {crashes}", present.reference.label(args.selection.shows_namespaces())))
+            .as_slice(),
+    );
     Ok(())
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn plan(
         return plan_nodes(args, session, lifecycle).await;
     }
 
-    let namespace = session.connection.namespace.clone();
+    let namespace = selection::namespace(args, &session.connection.namespace)?;
     let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
     let selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
     let mut plan = NamespacePlan { namespace, resolved, selected };

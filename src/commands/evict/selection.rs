@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
+use crate::cli::args::pod::{is_pod_type, pod_name};
 use crate::cli::args::{selector, workload};
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
@@ -116,19 +117,28 @@ fn skip_replacements(pods: &mut Vec<TargetPod>) -> Option<String> {
     (!replacements.is_empty()).then(|| format!("The replacements of an interrupted move stay: {names}."))
 }
 
+/// The namespace of the named pods and workloads. `--max-unavailable` counts within one, so several are refused.
+pub(super) fn namespace(args: &EvictArgs, default: &str) -> CommandResult<String> {
+    let (pods, workloads) = parse_arguments(&args.pods_or_workload, default)?;
+    let mut namespaces = workloads.iter().map(|workload| workload.namespace.as_str()).collect::<BTreeSet<_>>();
+    namespaces.extend((!pods.is_empty()).then_some(default));
+    if namespaces.len() > 1 {
+        let names = Vec::from_iter(namespaces).join(", ");
+        return Err(CommandError::usage(format!("evict takes names of one namespace, but these are in {names}"))
+            .hint("run it once for each namespace"));
+    }
+    Ok(namespaces.pop_first().unwrap_or(default).to_owned())
+}
+
 /// Parses `TYPE/NAME…` or `TYPE NAME…` into pod names and workloads.
 pub(super) fn parse_arguments(words: &[String], namespace: &str) -> CommandResult<(Vec<String>, Vec<WorkloadRef>)> {
-    let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
+    words.iter().try_for_each(|word| workload::validate_qualified(word))?;
     let (names, others) = match words {
-        [kind, names @ ..] if is_pod(kind) => (names.to_vec(), Vec::new()),
-        _ => {
-            let pod_name =
-                |word: &String| word.split_once('/').filter(|(kind, _)| is_pod(kind)).map(|(_, name)| name.to_owned());
-            (
-                words.iter().filter_map(pod_name).collect(),
-                words.iter().filter(|word| pod_name(word).is_none()).cloned().collect(),
-            )
-        }
+        [kind, names @ ..] if is_pod_type(kind) => (names.to_vec(), Vec::new()),
+        _ => (
+            words.iter().filter_map(|word| pod_name(word)).map(str::to_owned).collect(),
+            words.iter().filter(|word| pod_name(word).is_none()).cloned().collect(),
+        ),
     };
     if let Some(bad) = names.iter().find(|name| !crate::core::model::recommendation::is_valid_name(name, 253)) {
         return Err(CommandError::usage(format!("{bad:?} is not a valid pod name")));
@@ -137,7 +147,7 @@ pub(super) fn parse_arguments(words: &[String], namespace: &str) -> CommandResul
         return Err(CommandError::usage(format!("{word:?} is not a pod: use pod/NAME")));
     }
     let typed = others.iter().enumerate().filter(|(index, word)| *index == 0 || word.contains('/'));
-    let mut kinds = typed.map(|(_, word)| word.split('/').next().unwrap_or_default());
+    let mut kinds = typed.map(|(_, word)| workload::without_namespace(word).split('/').next().unwrap_or_default());
     if let Some(kind) = kinds.find(|kind| WorkloadKind::parse(kind).is_none()) {
         let known = "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
         return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));

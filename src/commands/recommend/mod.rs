@@ -14,6 +14,7 @@ use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::args::selection::SelectionArgs;
+use crate::cli::args::workload::namespace_of;
 use crate::cli::session::{CONCURRENT_READS, Session, show};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, print, stderr_columns, write_stderr_verbatim};
@@ -96,12 +97,18 @@ impl RecommendArgs {
     }
 
     /// The arguments that decide the values, where they differ from the defaults.
-    fn repeated(&self) -> String {
+    fn repeated(&self, namespace: &str) -> String {
         let selection = [
             self.selection.selector.as_ref().map(|selector| format!("--selector={selector}")),
             self.selection.all_namespaces.then(|| "-A".to_owned()),
         ];
-        shell_words(self.selection.workload.iter().chain(selection.iter().flatten())) + &self.sizing_flags()
+        let mut names = self.selection.workload.clone();
+        if self.selection.has_qualified_names() {
+            for name in names.iter_mut().filter(|name| namespace_of(name).is_none()) {
+                *name = format!("{namespace}/{name}");
+            }
+        }
+        shell_words(names.iter().chain(selection.iter().flatten())) + &self.sizing_flags()
     }
 
     /// Those of the repeated arguments that select no workloads.
@@ -205,6 +212,9 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
+    let flags = session.connection_flags.clone();
+    // With `-n`, the suggested commands would skip the values for other namespaces.
+    let flags = if args.selection.has_qualified_names() { flags.in_namespace(None) } else { flags };
     Ok(RecommendView {
         span: args.history,
         until: usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end),
@@ -217,8 +227,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         usage_histories,
         has_names: selection::has_names(args),
         all_namespaces: args.selection.all_namespaces,
-        flags: session.connection_flags.clone(),
-        arguments: args.repeated(),
+        flags,
+        arguments: args.repeated(&session.connection.namespace),
         sizing_flags: args.sizing_flags(),
         prometheus_flags: args.prometheus.repeated().unwrap_or_default(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,

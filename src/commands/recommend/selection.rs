@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::RecommendArgs;
-use crate::cli::args::workload::parse_all;
+use crate::cli::args::workload::{namespace_of, parse_all, without_namespace};
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::resources::namespaces;
 use crate::core::model::resources::Amounts;
@@ -15,7 +15,7 @@ use crate::core::recommend::Candidate;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::plural;
-use crate::workflows::selection::{Listed, list_in_scope};
+use crate::workflows::selection::{Listed, list_selected};
 
 #[derive(Default)]
 pub(super) struct Selection {
@@ -70,6 +70,22 @@ impl Arguments {
     }
 }
 
+/// The arguments for one namespace, without it. `default` is that of a name that has none.
+fn words_in(args: &RecommendArgs, namespace: &str, default: &str) -> CommandResult<Vec<String>> {
+    let words = &args.selection.workload;
+    if !args.selection.has_qualified_names() {
+        return Ok(words.clone());
+    }
+    if let Some(word) = words.iter().find(|word| !word.contains('/')) {
+        return Err(CommandError::usage(format!(
+            "{word:?} names no workload: write TYPE/NAME, such as deployment/web"
+        )));
+    }
+
+    let own = words.iter().filter(|word| namespace_of(word).unwrap_or(default) == namespace);
+    Ok(own.map(|word| without_namespace(word).to_owned()).collect())
+}
+
 pub(super) fn has_names(args: &RecommendArgs) -> bool {
     matches!(Arguments::parse(&args.selection.workload), Arguments::Names { .. })
 }
@@ -78,7 +94,7 @@ impl Selection {
     pub(super) async fn read(args: &RecommendArgs, session: &Session) -> CommandResult<Self> {
         let all_namespaces = args.selection.all_namespaces;
         let read = async |namespace: Option<&str>| Ok(vec![Self::read_in(args, session, namespace).await?]);
-        let Listed { items, unread } = list_in_scope(session, all_namespaces, read).await?;
+        let Listed { items, unread } = list_selected(&args.selection, session, read).await?;
         let mut selection = items.into_iter().reduce(Self::joined).unwrap_or_default();
         selection.is_partial = unread.report(session);
 
@@ -102,12 +118,14 @@ impl Selection {
     async fn read_in(args: &RecommendArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
         let (selector, preflight) = (args.selection.selector.as_deref().unwrap_or_default(), session.preflight());
         let mut selection = Self::default();
-        match Arguments::parse(&args.selection.workload) {
+        let default = &session.connection.namespace;
+        let of_names = namespace.unwrap_or(default);
+        match Arguments::parse(&words_in(args, of_names, default)?) {
             Arguments::Names { workloads, cron_jobs } => {
-                if let Err(error) = selection.add_named(&workloads, session).await {
-                    selection.add_named_rows(&workloads, session).await?.ok_or(error)?;
+                if let Err(error) = selection.add_named(&workloads, of_names, session).await {
+                    selection.add_named_rows(&workloads, of_names, session).await?.ok_or(error)?;
                 }
-                selection.add_named_cron_jobs(&cron_jobs, session).await?;
+                selection.add_named_cron_jobs(&cron_jobs, of_names, session).await?;
             }
             Arguments::Types { kinds, has_cron_jobs } => {
                 let mut references =
@@ -142,24 +160,29 @@ impl Selection {
         }
     }
 
-    async fn add_named(&mut self, words: &[String], session: &Session) -> CommandResult<()> {
-        self.add_workloads(&parse_all(words, &session.connection.namespace)?, true, session).await
+    async fn add_named(&mut self, words: &[String], namespace: &str, session: &Session) -> CommandResult<()> {
+        self.add_workloads(&parse_all(words, namespace)?, true, session).await
     }
 
     /// Like `add_named`, where some words name the pods of an operator, as their row does. `None` if none does.
-    async fn add_named_rows(&mut self, words: &[String], session: &Session) -> CommandResult<Option<()>> {
+    async fn add_named_rows(
+        &mut self,
+        words: &[String],
+        namespace: &str,
+        session: &Session,
+    ) -> CommandResult<Option<()>> {
         let words = match words {
             [kind, names @ ..] if !kind.contains('/') => names.iter().map(|name| format!("{kind}/{name}")).collect(),
             _ => words.to_vec(),
         };
-        let listed = session.preflight().other_pods(Some(&session.connection.namespace), "", &[]).await;
+        let listed = session.preflight().other_pods(Some(namespace), "", &[]).await;
         let mut rows = listed.unwrap_or_default().candidates;
         rows.retain(|row| words.iter().any(|word| row.subject.is_named_by(word)));
         if rows.is_empty() {
             return Ok(None);
         }
         let others = words.into_iter().filter(|word| !rows.iter().any(|row| row.subject.is_named_by(word)));
-        self.add_named(&others.collect::<Vec<_>>(), session).await?;
+        self.add_named(&others.collect::<Vec<_>>(), namespace, session).await?;
         for mut row in rows {
             row.is_named = true;
             self.candidates.push(row);
@@ -188,11 +211,10 @@ impl Selection {
         Ok(())
     }
 
-    async fn add_named_cron_jobs(&mut self, names: &[String], session: &Session) -> CommandResult<()> {
+    async fn add_named_cron_jobs(&mut self, names: &[String], namespace: &str, session: &Session) -> CommandResult<()> {
         if names.is_empty() {
             return Ok(());
         }
-        let namespace = &session.connection.namespace;
         let mut cron_jobs = session.preflight().cron_jobs(Some(namespace), "").await?;
         cron_jobs.retain(|cron_job| names.contains(&cron_job.subject.name));
         if let Some(name) = names.iter().find(|name| cron_jobs.iter().all(|cron_job| cron_job.subject.name != **name)) {

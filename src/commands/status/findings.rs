@@ -54,7 +54,7 @@ pub(super) async fn read_throttling(
     let unknown = limited
         .iter()
         .filter(|(workload, limited)| !by_workload.get(*workload).is_some_and(|known| limited.is_covered_by(known)));
-    let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.all_namespaces)), MAX_NAMES);
+    let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.shows_namespaces())), MAX_NAMES);
     let reason = match result {
         Err(error) => error.to_string(),
         Ok(()) if targets.is_empty() => "the pods have had their limits for less than two minutes".to_owned(),

@@ -32,7 +32,7 @@ use crate::render::status::overview::Overview;
 use crate::workflows::contexts::{combined_exit, warn_failed};
 use crate::workflows::followup;
 use crate::workflows::records::list_records_in;
-use crate::workflows::selection::{Listed, list_in_scope, require_namespace};
+use crate::workflows::selection::{Listed, list_selected, require_namespace};
 
 #[derive(Default)]
 pub(super) struct Listing {
@@ -100,18 +100,22 @@ impl Listing {
             let denial = listing.failure.take_if(|error| shows_nothing && error.is_forbidden());
             denial.map_or(Ok(vec![listing]), Err)
         };
-        let Listed { items, unread } = list_in_scope(session, all_namespaces, read).await?;
+        let Listed { items, unread } = list_selected(&args.selection, session, read).await?;
 
         let mut all = Self { is_partial: unread.report(session), ..Self::default() };
         for mut listing in items {
-            all.failure = all.failure.or_else(|| listing.failure.take());
+            match listing.failure.take() {
+                Some(error) if all.failure.is_some() => warn(&[format!("{:#}", error.error)]),
+                failure => all.failure = all.failure.or(failure),
+            }
             all.add(listing, None);
         }
         Ok(all)
     }
 
     async fn read_in(args: &StatusArgs, session: &Session, namespace: Option<&str>) -> CommandResult<Self> {
-        let names = parse_in_file(&args.selection.workload, &session.connection.namespace)?;
+        let mut names = parse_in_file(&args.selection.workload, &session.connection.namespace)?;
+        names.retain(|name| namespace == Some(&name.namespace));
         let format = &session.output.output;
         let has_only_runs =
             (session.output.no_headers && *format != OutputFormat::Csv) || *format == OutputFormat::Name;
@@ -132,7 +136,7 @@ impl Listing {
             if listing.runs.is_empty()
                 && inventory.as_ref().is_none_or(|inventory| inventory.workloads.is_empty())
                 && args.exit_code
-                && !args.selection.all_namespaces
+                && !args.selection.shows_namespaces()
             {
                 // A scheduled check of a misspelled namespace would pass forever.
                 require_namespace(session).await?;

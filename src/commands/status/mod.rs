@@ -58,7 +58,7 @@ use crate::workflows::records::{new_row, none_recorded, not_found};
 /// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
 /// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
-#[command(after_help = crate::cli::args::examples::STATUS, mut_arg("selector", |arg| arg.conflicts_with("watch")), mut_arg("workload", |arg| arg.help("The workloads, as TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
+#[command(after_help = crate::cli::args::examples::STATUS, mut_arg("selector", |arg| arg.conflicts_with("watch")), mut_arg("workload", |arg| arg.help("The workloads, as [NAMESPACE/]TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 pub struct StatusArgs {
     #[command(flatten)]
     pub selection: SelectionArgs,
@@ -229,7 +229,10 @@ fn with_verdicts(text: String, args: &StatusArgs, session: &Session, rows: Vec<R
     if !args.verify || session.output.no_headers || text.is_empty() {
         return text;
     }
-    format!("{text}\n{}", verdicts::section(rows, args.selection.all_namespaces, &session.connection_flags, columns))
+    format!(
+        "{text}\n{}",
+        verdicts::section(rows, args.selection.shows_namespaces(), &session.connection_flags, columns)
+    )
 }
 
 fn name_line(workload: &WorkloadRef) -> String {

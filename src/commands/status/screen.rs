@@ -21,7 +21,7 @@ const MAX_LINES_ABOVE_TOTAL: usize = 16;
 
 impl Listing {
     pub(super) fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
-        let all_namespaces = args.selection.all_namespaces;
+        let all_namespaces = args.selection.shows_namespaces();
         if session.output.output == OutputFormat::Name {
             return self.runs.iter().map(|row| name_line(&row.workload)).collect();
         }

@@ -78,15 +78,20 @@ const KEYS: [ResourceKey; 4] =
     [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory];
 
 impl RecommendView {
+    fn shows_namespaces(&self) -> bool {
+        self.all_namespaces
+            || self.workloads.windows(2).any(|pair| pair[0].workload.namespace != pair[1].workload.namespace)
+    }
+
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
         let reference = &workload.workload;
-        if self.all_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
+        if self.shows_namespaces() { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
     }
 
     /// Without the kind.
     fn short_name(&self, workload: &WorkloadRecommendation) -> String {
         let subject = &workload.workload;
-        if self.all_namespaces { format!("{}/{}", subject.namespace, subject.name) } else { subject.name.clone() }
+        if self.shows_namespaces() { format!("{}/{}", subject.namespace, subject.name) } else { subject.name.clone() }
     }
 
     /// A workload's notes, including gaps in its metrics.

@@ -82,7 +82,7 @@ fn build(view: &RecommendView, wide: bool, detail: Detail) -> Table {
             });
             let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
             table.row([
-                shown_if(view.all_namespaces, &workload.workload.namespace),
+                shown_if(view.shows_namespaces(), &workload.workload.namespace),
                 workload.workload.to_string(),
                 shown_if(shows_containers, &container.name),
                 workload.pods.to_string(),

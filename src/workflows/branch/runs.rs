@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BranchReader, Reading, Survey};
 use crate::cli::args::git::GitArgs;
-use crate::cli::session::Session;
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
@@ -15,14 +16,14 @@ use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::selection::{Listed, Unread, list_with_candidates};
+use crate::workflows::selection::{Listed, Unread, list_selected, list_with_candidates, workloads};
 use crate::workflows::validated_values::WorkloadState;
 
 pub(crate) struct Cuts {
     pub to_roll_back: Vec<WorkloadRef>,
     /// Another cut stays, or may.
     pub is_partial: bool,
-    all_namespaces: bool,
+    shows_namespaces: bool,
 }
 
 /// What the branch has to do with the runs of one workload.
@@ -36,17 +37,24 @@ struct Finding {
 }
 
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
-pub(crate) async fn unmerged_cuts(args: &GitArgs, all_namespaces: bool, session: &Session) -> CommandResult<Cuts> {
+pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, session: &Session) -> CommandResult<Cuts> {
     let session = &session.snapshot();
     let (_, reader) = args.open(session).await?;
-    let Listed { items, mut unread } = list_records(session, all_namespaces, &reader).await?;
+    let all_namespaces = selection.all_namespaces;
+    let shows_namespaces = selection.shows_namespaces();
+    let has_names = !selection.names().is_empty();
+    let Listed { items, mut unread } = if has_names {
+        named_records(selection, session).await?
+    } else {
+        list_records(session, all_namespaces, &reader).await?
+    };
     reader.retain_involved(&mut unread).await?;
-    let mut cuts = Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), all_namespaces };
+    let mut cuts = Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), shows_namespaces };
     let mut records = BTreeMap::new();
     for (owner, stored) in items {
         let workload = owner.workload;
         let Ok(stored) = stored else {
-            session.warn(&[format!("{} is skipped: its record cannot be read", workload.label(all_namespaces))]);
+            session.warn(&[format!("{} is skipped: its record cannot be read", workload.label(shows_namespaces))]);
             cuts.is_partial = true;
             continue;
         };
@@ -68,7 +76,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, all_namespaces: bool, session:
     for finding in &findings {
         cuts.add(session, finding, has_own_run || finding.changes_values)?;
     }
-    if !has_own_run && !all_namespaces {
+    if !has_own_run && !all_namespaces && !has_names {
         for namespace in Box::pin(other_namespaces(session, &reader)).await? {
             let rollback = session.connection_flags.show(from_git("rollback", &namespace));
             session.warn(&[format!("the cuts of this branch in namespace {namespace} stay; to undo them: {rollback}")]);
@@ -83,7 +91,7 @@ impl Cuts {
         let Finding { present, steps, .. } = finding;
         let Some(live) = &present.workload else { return Ok(()) };
         let workload = &present.reference;
-        let name = workload.label(self.all_namespaces);
+        let name = workload.label(self.shows_namespaces);
         for undo in steps {
             match undo {
                 Undo::RollBack => self.to_roll_back.push(workload.clone()),
@@ -162,6 +170,17 @@ async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandRe
         }
     }
     Ok(namespaces)
+}
+
+/// Refuses a name that does not exist, which would otherwise seem to have nothing to roll back.
+async fn named_records(selection: &SelectionArgs, session: &Session) -> CommandResult<Listed<ListedRecord>> {
+    let named = workloads(selection, session).await?.items;
+    read_concurrently(named.iter().map(|workload| session.workload(workload))).await?;
+
+    let list = async |namespace: Option<&str>| Ok(session.store.list(namespace).await?);
+    let mut listed = list_selected(selection, session, list).await?;
+    listed.items.retain(|(owner, _)| named.contains(&owner.workload));
+    Ok(listed)
 }
 
 async fn list_records(

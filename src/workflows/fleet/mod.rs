@@ -24,6 +24,7 @@ use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{stderr_columns, write_stderr_verbatim};
+use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
@@ -189,7 +190,11 @@ pub(crate) async fn confirm_and_execute(
 fn take_refusal(workloads: &mut [Surveyed<'_>], options: Options<'_>, has_work: bool) -> Option<CommandError> {
     if options.is_sequence {
         let blocks = |error: &mut CommandError| !(has_work && (error.is_denial() || error.needs_new_pods()));
-        let error = workloads.iter_mut().find_map(|surveyed| surveyed.error.take_if(blocks))?;
+        let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
+        let error = workloads.iter_mut().find_map(|surveyed| {
+            let error = surveyed.error.take_if(blocks)?;
+            Some(if has_namespaces { error.in_namespace(&surveyed.member.workload.namespace) } else { error })
+        })?;
         return Some(
             error.hint("no workload was changed; to roll out the others, name only them, or add --parallel 1"),
         );

@@ -181,9 +181,10 @@ impl<'a> ControlRequest<'a> {
         let hints = control::undo_hints(undo);
         // A fleet shows no hints.
         if self.args.is_fleet() {
+            let is_elsewhere = workload.reference.namespace != session.connection.namespace;
             for hint in &hints {
                 session.suggest(hint![
-                    format!("{}: ", workload.reference.label(self.args.selection.all_namespaces)),
+                    format!("{}: ", workload.reference.label(is_elsewhere || self.args.selection.shows_namespaces())),
                     hint.clone()
                 ]);
             }

@@ -261,3 +261,16 @@ async fn a_limit_that_the_branch_has_added_returns_to_the_edit_before() {
     let resources = &pod["spec"]["containers"][0]["resources"];
     assert_eq!([&resources["requests"]["cpu"], &resources["limits"]["cpu"]], ["100m", "900m"], "{output:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_narrow_the_rollback_of_a_branch() {
+    let team = with_branch().await;
+    team.kapr(&rollout(), 0);
+
+    team.kapr("rollback shop/deployment/none --from git --yes", 7);
+    team.kapr("rollback shop/deployment/api --from git --yes", 0);
+    team.kapr("plan -n shop --from git --exit-code", 0);
+
+    team.kapr("rollback shop/deployment/web -n default --from git --yes", 0);
+    team.kapr("plan -n shop --from git --exit-code", 10);
+}

@@ -251,3 +251,15 @@ async fn without_a_prometheus_the_vpa_and_krr_are_named() {
     let plan = "kubectl kapr plan deployment/web -n shop";
     output.assert_error(7, &[&format!("{plan} --from vpa/NAME"), &format!("{plan} -f krr.json")]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_reach_several_namespaces() {
+    let namesake = deployment("web", 1, "7d", "server").replace("namespace: shop", "namespace: default");
+    let shop = Shop::start_with(&namesake).await;
+
+    let document = shop.json("recommend default/deployment/web deployment/web --history=1d");
+    let items = document["workloads"].as_array().unwrap();
+    let mut namespaces = items.iter().map(|item| item["workload"]["namespace"].as_str().unwrap()).collect::<Vec<_>>();
+    namespaces.sort_unstable();
+    assert_eq!(namespaces, ["default", "shop"]);
+}
