@@ -109,10 +109,10 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     inform(&notices);
     let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
-    let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
-    let max_failed = args.max_failed.resolve(specs.len()).saturating_add(paused).min(specs.len());
-    if paused > 0 {
-        let resume = session.connection_flags.show(Suggestion::kapr("resume"));
+    let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual);
+    let max_failed = args.max_failed.resolve(specs.len()).saturating_add(paused.clone().count()).min(specs.len());
+    if let Some(resume) = Suggestion::kapr("resume").on_each(paused.map(|spec| &spec.recommendation.workload)) {
+        let resume = session.connection_flags.show(resume);
         write_stderr(&format!(
             "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
              a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`\n"

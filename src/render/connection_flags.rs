@@ -97,6 +97,12 @@ impl ConnectionFlags {
         if self.lacks_repository { commit.without_git() } else { None }
     }
 
+    /// Like [`Suggestion::merge`], unless that would lose the Helm upgrade that stands in for a `commit`.
+    pub(crate) fn merge(&self, known: &mut Suggestion, other: &Suggestion) -> bool {
+        let has_upgrade = [&*known, other].into_iter().filter_map(|one| self.without_git(one)).any(|one| one.deploys());
+        !has_upgrade && known.merge(other)
+    }
+
     /// The same flags with another context.
     pub(crate) fn with_context(&self, context: Option<&str>) -> Self {
         Self { context: context.map(str::to_owned), ..self.clone() }

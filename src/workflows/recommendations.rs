@@ -19,6 +19,7 @@ use crate::cli::ui::streams::{inform, warn};
 use crate::cluster::resources::names;
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::suggestion::files::Files;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
@@ -274,6 +275,14 @@ impl SourceArgs {
         }
         fatal.map_or(Ok(Loaded { items: listed.items, is_partial }), Err)
     }
+}
+
+/// What the user's `-f` would select in a suggested command. `None` if that could not read the files again.
+pub(crate) async fn reusable_files(selection: &SelectionArgs, session: &Session) -> Option<Files> {
+    let flags = selection.reusable_flags()?;
+    let source = SourceArgs { quiet: true, validates_containers: true, ..SourceArgs::of(&selection.only_files()) };
+    let loaded = source.read(&session.source_scope(), None).await.ok()?;
+    Some(Files { flags, workloads: loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect() })
 }
 
 fn no_source(workload: Option<&WorkloadRef>, namespace: &str) -> CommandError {

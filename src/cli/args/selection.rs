@@ -288,11 +288,16 @@ impl SelectionArgs {
         Err(CommandError::usage(message).hint("omit the type, or name a workload as TYPE/NAME"))
     }
 
-    /// The flags with which another command reads the same files; `None` for standard input, pipes, URLs and other sources.
+    /// Everything in the files, whatever names or labels select from them.
+    pub(crate) fn only_files(&self) -> Self {
+        Self { recursive: self.recursive, ..Self::of_files(self.filename.clone()) }
+    }
+
+    /// The flags with which another command reads the same files, without names; `None` for standard input, pipes, URLs and other sources.
     pub(crate) fn reusable_flags(&self) -> Option<String> {
         let stays = |path: &Path| (path.is_file() || path.is_dir()) && !path.starts_with("/dev/stdin");
         let is_reusable = !self.filename.is_empty() && self.filename.iter().map(Path::new).all(stays);
-        (is_reusable && self.selector.is_none()).then(|| self.file_flags())
+        is_reusable.then(|| self.only_files().file_flags())
     }
 
     /// The operands and flags that select the same recommendations in another command, each with a leading space.

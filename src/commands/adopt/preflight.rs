@@ -19,8 +19,9 @@ use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Suggestion, hint};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::preflight::error::PreflightError;
+use crate::core::record::journal::Run;
 use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
@@ -97,13 +98,34 @@ async fn check_one(
     Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
 }
 
-/// A killed `adopt -A` holds workloads in many namespaces.
-fn with_resume_hint(args: &AdoptArgs, workload: &WorkloadRef, error: CommandError) -> CommandError {
-    if !args.selection.all_namespaces || error.kind != ErrorKind::LeaseHeld {
+/// A killed `adopt` holds many workloads. `selected` are those of the command in the cluster of the `locked` one.
+async fn with_resume_hint(
+    session: &Session,
+    locked: &WorkloadRef,
+    selected: &[WorkloadRef],
+    error: CommandError,
+) -> CommandError {
+    if error.kind != ErrorKind::LeaseHeld {
         return error;
     }
-    let resume = Suggestion::kapr("resume").with_flags(" --all -A");
-    error.in_namespace(&workload.namespace).hint(hint!["to continue every unfinished run instead: ", resume])
+    let error = if spans_namespaces(selected) { error.in_namespace(&locked.namespace) } else { error };
+
+    let mut held = Vec::new();
+    for reference in selected {
+        // The refusal matters more than a hint, so a workload that cannot be read is not named.
+        if let Ok(Some(workload)) = session.find_workload(reference).await
+            && let Ok(record) = session.record(&workload).await
+            && record.active().is_some_and(Run::is_adopting)
+        {
+            held.push(reference);
+        }
+    }
+
+    let has_others = held.len() > 1 && held.contains(&locked);
+    match Suggestion::kapr("resume").on_each(held).filter(|_| has_others) {
+        Some(resume) => error.hint(hint!["to continue the adoptions of all selected workloads instead: ", resume]),
+        None => error,
+    }
 }
 
 struct CheckedWorkload<'a> {
@@ -119,8 +141,10 @@ pub(super) async fn check_all<'a>(
 ) -> CommandResult<Checked<'a>> {
     let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
         let result = Box::pin(check_one(args, &snapshot, &reference, how)).await;
-        if result.is_err() {
-            fail_if_locked(session, &reference).await.map_err(|error| with_resume_hint(args, &reference, error))?;
+        if result.is_err()
+            && let Err(error) = fail_if_locked(session, &reference).await
+        {
+            return Err(Box::pin(with_resume_hint(&snapshot.session, &reference, &snapshot.workloads, error)).await);
         }
         let checked = match result {
             // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.

@@ -18,7 +18,7 @@ use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{Suggestion, hint, resume_all};
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::proposal::Proposal;
 use crate::engine::adopt::preflight::Selected;
@@ -58,6 +58,8 @@ pub(super) struct SelectedWorkload<'a> {
 /// What the preflights in one cluster read. It is newer than the snapshot of the gate, whose renders take time.
 pub(super) struct Snapshot {
     pub session: Session,
+    /// The selected workloads, with or without a run.
+    pub workloads: Vec<WorkloadRef>,
     /// `None` without a work tree, or without a deploy.
     pub checkout: Option<WorkTree>,
     /// Renders take turns, so that the commit is indexed once.
@@ -68,7 +70,7 @@ impl Snapshot {
     fn of(session: &Session, workloads: &[WorkloadRef], checkout: Option<WorkTree>) -> Rc<Self> {
         let session = session.snapshot();
         session.start_namespace_informers(workloads.iter());
-        Rc::new(Self { session, checkout, rendering: Mutex::default() })
+        Rc::new(Self { session, workloads: workloads.to_vec(), checkout, rendering: Mutex::default() })
     }
 
     /// `None` if there is no work tree, or if it does not render the workload.
@@ -237,7 +239,7 @@ pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workloads: &[
         session
             .warn(&[format!("{} is still held by an adoption that has not finished", label(args, session, workload))]);
     }
-    if let Some(resume) = resume_all(workloads) {
+    if let Some(resume) = Suggestion::kapr("resume").on_each(workloads) {
         session.suggest(hint!["if its process has died: ", resume]);
     }
 }

@@ -215,7 +215,7 @@ async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items
 
 /// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
 async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
-    let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
+    let checkout = Checkout::read_with_files(git, session, args, items).await;
     let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.git_flags.is_some();
     let waiting = items.iter().filter(|item| {
         (!item.is_adopted && is_reviewed(item)) || item.undo.as_ref().is_some_and(|undo| !undo.steps.is_empty())
@@ -233,7 +233,7 @@ async fn confirm_and_commit(
     refused: &[Refused],
 ) -> CommandResult<bool> {
     let Chooser { args, session, git, .. } = *chooser;
-    let checkout = Checkout::read(git, session.connection_flags.clone(), args, items).await;
+    let checkout = Checkout::read_with_files(git, session, args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.is_proposal());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {

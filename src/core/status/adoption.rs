@@ -75,7 +75,9 @@ impl Status {
             ("adopt", Some(AdoptionBlocker::Pods(values))) => {
                 rollout(values).with_flags(if self.deployer.is_none() { " --persist=adopt" } else { "" })
             }
-            (MERGE_BRANCH, Some(AdoptionBlocker::Pods(_))) => from_git("rollout", &self.workload.namespace),
+            (MERGE_BRANCH, Some(AdoptionBlocker::Pods(_))) => {
+                from_git("rollout", &self.workload.namespace).on(&self.workload)
+            }
             ("adopt", Some(_)) => suggest("export"),
             (subcommand, _) => suggest(subcommand),
         };

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::core::model::suggestion::commit_all;
 use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -53,18 +52,8 @@ pub(super) struct Notes {
 
 impl Notes {
     pub(super) fn add_step(&mut self, step: &Suggestion, flags: &ConnectionFlags) {
-        if !self.steps.iter_mut().any(|(known, own)| own == flags && known.merge(step)) {
+        if !self.steps.iter_mut().any(|(known, own)| own == flags && flags.merge(known, step)) {
             self.steps.push((step.clone(), flags.clone()));
-        }
-    }
-
-    /// With one `commit` for several namespaces.
-    fn joined_steps(&self) -> Vec<(Suggestion, ConnectionFlags)> {
-        let Some((_, flags)) = self.steps.first() else { return Vec::new() };
-        let can_join = self.steps.iter().all(|(step, own)| own == flags && own.without_git(step).is_none());
-        match commit_all(self.steps.iter().map(|(step, _)| step)) {
-            Some(all) if can_join => vec![(all, flags.clone())],
-            Some(_) | None => self.steps.clone(),
         }
     }
 
@@ -108,7 +97,7 @@ impl SharedNotes {
         let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
         let _ =
             writeln!(summary, "{}", text::wrap_hanging(&totals(&rows, &adopted, notes.has_other_restarts), columns));
-        for (step, flags) in &notes.joined_steps() {
+        for (step, flags) in &notes.steps {
             let _ = writeln!(summary, "{:<12}  {}", command_label(step), flags.show(step.clone()));
             if let Some(export) = flags.without_git(step) {
                 let _ = writeln!(summary, "{WITHOUT_GIT:<12}  {}", flags.show(export));

@@ -92,7 +92,9 @@ fn five_workloads_fit_with_all_names_and_values(#[case] name: &str, #[case] outc
     Summary::new(Sink::new(Box::new(buffer.clone())), 80, false, ConnectionFlags::default())
         .event(Timestamp::UNIX_EPOCH, &FleetEvent::Total(totals));
     let screen = buffer.text();
-    assert!(screen.lines().all(|line| text::width(line) <= 80) && !screen.contains(text::ELLIPSIS), "{screen}");
+    // A command stays on one line, so that it can be copied.
+    let mut prose = screen.lines().filter(|line| !line.contains("kubectl kapr"));
+    assert!(prose.all(|line| text::width(line) <= 80) && !screen.contains(text::ELLIPSIS), "{screen}");
     assert!(screen.split_once("\n\n").unwrap().1.lines().count() <= 8, "{screen}");
     insta::assert_snapshot!(format!("narrow_{name}"), screen);
 }

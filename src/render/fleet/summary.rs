@@ -11,8 +11,8 @@ use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_t
 use crate::core::base::exit::Exit;
 use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Purpose;
-use crate::core::model::suggestion::commit_all;
 use crate::core::model::suggestion::{Suggestion, Verb, command};
+use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -266,22 +266,23 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     for edit in undone.filter_map(|item| item.outcome.remaining_edit.as_ref()) {
         add("in git", &text::sanitize(edit));
     }
+    let has_namespaces = spans_namespaces(totals.items.iter().map(|item| &item.member.workload));
     for (matches, label, default_verb) in NEXT_STEPS {
-        let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
+        let mut items = Vec::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome) && has_next_step(item)) {
-            if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == Verb::Adopt) {
-                add(label, &text::sanitize(&format!("set those of {} in {owner}", item.member.workload)));
-                continue;
-            }
-            let next =
-                item.outcome.next.clone().unwrap_or_else(|| command(&default_verb.to_string(), &item.member.workload));
-            let mut of_context = merged.iter_mut().filter(|(first, _)| first.member.context == item.member.context);
-            if !of_context.any(|(_, known)| known.merge(&next)) {
-                merged.push((item, next));
+            let name = item.member.workload.label(has_namespaces);
+            match item.outcome.owner.as_ref().filter(|_| default_verb == Verb::Adopt) {
+                Some(owner) => add(label, &text::sanitize(&format!("set those of {name} in {owner}"))),
+                None => items.push(item),
             }
         }
-        let files = shared_selection(&merged, totals, matches).filter(|_| default_verb != Verb::Rollout);
-        let mut merged = if files.is_none() { with_one_commit(merged, flags) } else { merged };
+        let mut merged = merged_commands(&items, &default_verb, flags);
+        // The files have neither the values of a further increase nor those of an undo.
+        let has_other_values = matches!(default_verb, Verb::Rollout | Verb::Commit);
+        let files = shared_selection(&merged, totals, matches).filter(|_| !has_other_values);
+        if default_verb == Verb::Adopt {
+            add_validated_earlier(&mut merged, totals);
+        }
         // The gate refuses a merge until the whole branch is validated.
         merged.retain(|(_, next)| {
             !(next.verb == Verb::Adopt && next.reads_branch() && first_with(needs_rerun).is_some())
@@ -314,17 +315,40 @@ fn history_of_run(item: &FleetItem) -> Suggestion {
     command("history", &item.member.workload).with_flags(&run)
 }
 
-/// Replaces the commits of one context with one for all namespaces, unless an `export` must stand beside each.
-fn with_one_commit<'a>(
-    commands: Vec<(&'a FleetItem, Suggestion)>,
+/// The next commands of the items, joined where one can do the work of several. Each comes with its first item.
+fn merged_commands<'a>(
+    items: &[&'a FleetItem],
+    default_verb: &Verb,
     flags: &ConnectionFlags,
 ) -> Vec<(&'a FleetItem, Suggestion)> {
-    let (mut commits, others) = commands.iter().cloned().partition::<Vec<_>, _>(|(_, next)| next.verb == Verb::Commit);
-    let has_one_context = commits.windows(2).all(|pair| pair[0].0.member.context == pair[1].0.member.context);
-    let needs_names = commits.iter().any(|(_, commit)| flags.without_git(commit).is_some());
-    match commit_all(commits.iter().map(|(_, commit)| commit)) {
-        Some(all) if has_one_context && !needs_names => [vec![(commits.swap_remove(0).0, all)], others].concat(),
-        Some(_) | None => commands,
+    let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
+    for &item in items {
+        let next =
+            item.outcome.next.clone().unwrap_or_else(|| command(&default_verb.to_string(), &item.member.workload));
+        let mut of_context = merged.iter_mut().filter(|(first, _)| first.member.context == item.member.context);
+        if !of_context.any(|(_, known)| flags.merge(known, &next)) {
+            merged.push((item, next));
+        }
+    }
+    merged
+}
+
+/// An earlier command has validated the same values. The last run of any other unchanged workload may be someone's trial.
+fn was_validated_earlier(item: &FleetItem) -> bool {
+    item.outcome.outcome == Outcome::Unchanged && item.member.has_unfinished_or_validated_run
+}
+
+/// If one `adopt` keeps all values of a repeated rollout, it also names the workloads that the first attempt finished.
+fn add_validated_earlier(commands: &mut [(&FleetItem, Suggestion)], totals: &FleetTotals) {
+    let [(first, next)] = commands else { return };
+    if !totals.items.iter().all(|item| item.outcome.is_success()) {
+        return;
+    }
+
+    for FleetItem { member, .. } in totals.items.iter().filter(|item| was_validated_earlier(item)) {
+        if member.context == first.member.context && member.workload.kind.rolls_out_template() {
+            next.merge(&command("adopt", &member.workload));
+        }
     }
 }
 
@@ -335,11 +359,11 @@ fn shared_selection<'a>(
     matches: OutcomeFilter,
 ) -> Option<&'a String> {
     let (_, first) = commands.first()?;
-    let differs_in_namespace = |(item, other): &(&FleetItem, Suggestion)| {
+    let differs_in_names = |(item, other): &(&FleetItem, Suggestion)| {
         let is_by_name = other.has_operands() && other.flags.is_empty() && !other.deploys();
         is_by_name && other.verb == first.verb && item.member.context == commands[0].0.member.context
     };
-    if !covers_all(first, totals, matches) || (commands.len() > 1 && !commands.iter().all(differs_in_namespace)) {
+    if !covers_all(first, totals, matches) || (commands.len() > 1 && !commands.iter().all(differs_in_names)) {
         return None;
     }
 
@@ -356,10 +380,9 @@ fn covers_all(command: &Suggestion, totals: &FleetTotals, matches: OutcomeFilter
         && totals.items.iter().all(|item| {
             // `commit -f` also takes the values of a failed workload out of a pull request.
             let is_taken_out = item.outcome.outcome == Outcome::Failed && command.verb == Verb::Commit;
-            // An earlier command may have validated it.
-            let may_be_validated = item.outcome.outcome == Outcome::Unchanged && command.verb == Verb::Adopt;
+            let is_validated = was_validated_earlier(item) && command.verb == Verb::Adopt;
             is_taken_out
-                || may_be_validated
+                || is_validated
                 || (matches(&item.outcome.outcome) && item.outcome.owner.is_none() && has_next_step(item))
         })
 }

@@ -9,7 +9,7 @@ use crate::render::term::shell::Shell;
 use crate::render::term::text::shell_quote;
 
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
-    let commit = Suggestion::kapr("commit").in_namespace(&workload.namespace);
+    let commit = command("commit", workload);
     match objection {
         Objection::RequestAboveLimit { .. } => vec!["lower the request or raise the limit on the branch".into()],
         Objection::Stale(_) => {
@@ -24,7 +24,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
                 hint!["to try them again: ", command("allow", workload).operand(revision)]
             });
             let take_out = if rejections.iter().all(|rejection| rejection.is_merged) {
-                hint!["to revert them in git: ", command("commit", workload)]
+                hint!["to revert them in git: ", commit]
             } else {
                 hint!["to take them out of the branch: ", from_git("commit", &workload.namespace)]
             };

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::base::exit::Exit;
-use crate::core::model::suggestion::resume_all;
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::record::evidence::problem::Problem;
@@ -141,16 +141,17 @@ pub(crate) fn table<'a>(
     page.into_text()
 }
 
-/// The held workloads, with one command for those of each namespace.
+/// The held workloads, with one command for those of each holder.
 pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usize) -> String {
     let unfinished = rows.iter().filter_map(|row| Some((row, row.record.as_ref().ok()?.active()?)));
-    // `resume --all` would also continue, or approve, any other run.
-    let has_only_holds = unfinished.clone().all(|(_, run)| run.is_adopting());
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for (row, run) in unfinished {
         if run.is_adopting() && !matches!(row.final_check, Some(FinalCheck::WorkloadGone)) {
-            let namespace = (!has_only_holds).then_some(&row.workload.namespace);
-            groups.entry((row.context.as_deref(), namespace)).or_default().push(row.workload.clone());
+            let holder = match &row.holder {
+                LeaseHolder::Held { identity, .. } => holder_name(identity),
+                LeaseHolder::Vacant | LeaseHolder::Unknown(_) => run.by.clone(),
+            };
+            groups.entry((row.context.as_deref(), holder)).or_default().push(row.workload.clone());
         }
     }
 
@@ -166,7 +167,7 @@ pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usi
                  workload when it has its manifest, or when its --hold-timeout is over."
             )],
         );
-        page.hints("", resume_all(&workloads));
+        page.hints("", Suggestion::kapr("resume").on_each(&workloads));
         text.push('\n');
         text.push_str(&page.into_text());
     }

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
-use crate::cli::args::selection::SelectionArgs;
 use crate::cli::environment::Scope;
 use crate::cli::session::Session;
 use crate::cli::ui::screen::Screen;
@@ -34,6 +33,7 @@ use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 use crate::workflows::pipeline::{Preflight, Prepared, recheck};
+use crate::workflows::recommendations::reusable_files;
 
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {
@@ -85,7 +85,7 @@ pub(super) async fn execute(
     let outcome = if options.is_dry_run { of_dry_run } else { of_runs };
     let exit = fleet.error.as_ref().map_or_else(|| outcome.exit(), CommandError::exit);
     // The file of a demo is gone when it ends.
-    let again = if screen.is_embedded() { Reselection::default() } else { fleet.reselection(session) };
+    let again = if screen.is_embedded() { Reselection::default() } else { fleet.reselection(session).await };
     screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, again, requests_delta }));
     screen.finish()?;
     fleet.error.map_or(Ok(outcome), Err)
@@ -257,7 +257,7 @@ impl<'a> Fleet<'a> {
         items.collect()
     }
 
-    fn reselection(&self, session: &Session) -> Reselection {
+    async fn reselection(&self, session: &Session) -> Reselection {
         let selection = self.options.selection;
         // A sequence would be refused as a whole, or stop at the same workload again.
         let is_stuck = self.error.as_ref().is_some_and(|error| !matches!(error.kind, ErrorKind::Stopped(_)));
@@ -265,9 +265,17 @@ impl<'a> Fleet<'a> {
             Scope::current().command_line().map(|line| if is_stuck { line + " --parallel 1" } else { line });
         let reads_stdin = selection.is_some_and(|selection| selection.filename.iter().any(|file| file == "-"));
 
+        // The files or labels may also select workloads that were left out before the survey.
+        let files = match selection.filter(|_| !self.options.is_dry_run) {
+            Some(selection) => reusable_files(selection, session).await,
+            None => None,
+        };
+        let members = self.workloads.iter().map(|surveyed| &surveyed.member.workload);
+        let labels = selection.and_then(|selection| selection.label_flags(&session.connection.namespace));
+
         Reselection {
-            files: selection.and_then(SelectionArgs::reusable_flags),
-            labels: selection.and_then(|selection| selection.label_flags(&session.connection.namespace)),
+            files: files.filter(|files| files.select_exactly(members)).map(|files| files.flags),
+            labels: labels.filter(|_| !self.options.is_partial),
             command_line: command_line.filter(|_| !reads_stdin),
         }
     }

@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use super::CommitArgs;
 use super::output::CommitItem;
+use crate::cli::session::Session;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
+use crate::core::model::suggestion::files::Files;
 use crate::core::model::suggestion::{Program, Suggestion, from_git};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::spans_namespaces;
@@ -22,6 +24,7 @@ use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
+use crate::workflows::recommendations::reusable_files;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
@@ -38,33 +41,12 @@ pub(super) struct Checkout {
     pub can_be_github: bool,
     pub remote: String,
     pub flags: ConnectionFlags,
-    /// With `-f`, the flags that select the recommendations, unless they cannot be read again.
-    pub files: Option<String>,
+    /// Those of `-f`, unless they cannot be read again.
+    pub files: Option<Files>,
     /// The flags that go with `--from git`, if this is a review branch that it can read.
     pub git_flags: Option<String>,
-    pub reach: Reach,
-}
-
-/// Which workloads the commits are for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
-    Selected,
-    /// Also those that share a key with a selected one.
-    SharedKeys,
-    /// All that have validated or restored values.
-    Cluster,
-}
-
-impl Reach {
-    fn of(args: &CommitArgs, items: &[CommitItem]) -> Self {
-        if items.iter().any(|item| !item.sharers.is_empty()) {
-            Self::SharedKeys
-        } else if args.selection.all_namespaces && args.selection.filename.is_empty() {
-            Self::Cluster
-        } else {
-            Self::Selected
-        }
-    }
+    /// The commits also change workloads that share a key with a selected one.
+    pub has_sharers: bool,
 }
 
 /// A workload whose values were committed.
@@ -130,6 +112,12 @@ enum DeployStep {
 }
 
 impl Checkout {
+    /// Like [`Self::read`], with the files of `-f`, which only the next steps need.
+    pub(super) async fn read_with_files(git: &Git, session: &Session, args: &CommitArgs, items: &[CommitItem]) -> Self {
+        let checkout = Self::read(git, session.connection_flags.clone(), args, items).await;
+        Self { files: reusable_files(&args.selection, session).await, ..checkout }
+    }
+
     pub(super) async fn read(git: &Git, flags: ConnectionFlags, args: &CommitArgs, items: &[CommitItem]) -> Self {
         let remote = git.main_remote(&BTreeSet::new()).await.unwrap_or_default();
         let mut checkout = Self {
@@ -142,9 +130,9 @@ impl Checkout {
             has_remote: !git.remotes().await.is_empty(),
             can_be_github: git.remotes().await.iter().any(|url| can_be_github(url)),
             flags,
-            files: args.selection.reusable_flags(),
+            files: None,
             git_flags: None,
-            reach: Reach::of(args, items),
+            has_sharers: items.iter().any(|item| !item.sharers.is_empty()),
         };
         // `--from git` has no `--file`.
         if args.file.is_none()
@@ -198,9 +186,11 @@ impl Checkout {
     /// The canary that proposed values need before they are deployed.
     fn canary(&self, items: &[Committed<'_>]) -> Vec<String> {
         let proposals = items.iter().filter_map(|item| Some((item.workload, item.proposed?)));
-        let rollouts = proposals.map(|(workload, values)| match (&self.git_flags, &self.files) {
+        let by_name = Suggestion::kapr("rollout").on_each(proposals.clone().map(|(workload, _)| workload));
+        let of_files = by_name.and_then(|rollout| self.files.as_ref()?.read_by(rollout));
+        let rollouts = proposals.map(|(workload, values)| match (&self.git_flags, &of_files) {
             (Some(flags), _) => on_branch("rollout", workload, items).with_flags(flags),
-            (None, Some(files)) => Suggestion::kapr("rollout").with_flags(files),
+            (None, Some(rollout)) => rollout.clone(),
             (None, None) => Suggestion::kapr("rollout").on(workload).with_flags(&format_set_flags(values)),
         });
         let lines = rollouts.map(|rollout| self.flags.show(rollout.with_flags(" --verify")));
@@ -355,32 +345,23 @@ impl Checkout {
         steps.collect()
     }
 
-    /// `is_all`: this step deploys every workload, so the files select the same ones.
+    /// `is_all`: this step deploys every commit, so the branch or the files can say what to hold and to check.
     fn adopt_steps(&self, workloads: &[&WorkloadRef], deploy: &DeployStep, is_all: bool) -> Vec<String> {
-        let mut by_namespace = BTreeMap::<_, Suggestion>::new();
-        for workload in workloads {
-            let adopt = by_namespace.remove(&workload.namespace).unwrap_or_else(|| Suggestion::kapr("adopt"));
-            by_namespace.insert(&workload.namespace, adopt.on(workload));
-        }
-        let of_all = self.adopt_all(workloads).filter(|_| is_all);
-        let adopts = of_all.map_or_else(|| by_namespace.into_values().collect(), |adopt| vec![adopt]);
-        held_steps(&adopts.into_iter().map(|adopt| self.flags.show(adopt)).collect::<Vec<_>>(), deploy)
-    }
+        let Some(by_name) = Suggestion::kapr("adopt").on_each(workloads.iter().copied()) else {
+            return held_steps(None, deploy);
+        };
 
-    /// The one `adopt` for everything that was committed. With names, one command covers only one namespace.
-    fn adopt_all(&self, workloads: &[&WorkloadRef]) -> Option<Suggestion> {
-        let has_namespaces = spans_namespaces(workloads.iter().copied());
-        let of_branch = from_git("adopt", &workloads.first()?.namespace);
-        let of_branch = if has_namespaces { of_branch.in_all_namespaces() } else { of_branch };
-        match (&self.git_flags, &self.files) {
-            (Some(flags), _) if self.reach == Reach::SharedKeys => Some(of_branch.with_flags(flags)),
-            (_, Some(files)) => Some(Suggestion::kapr("adopt").with_flags(files)),
-            (Some(flags), None) if has_namespaces => Some(of_branch.with_flags(flags)),
-            (_, None) => {
-                let of_cluster = Suggestion::kapr("adopt").in_all_namespaces().with_flags(" --all");
-                (has_namespaces && self.reach == Reach::Cluster).then_some(of_cluster)
+        let has_namespaces = spans_namespaces(by_name.workloads());
+        let needs_branch = self.has_sharers || (has_namespaces && self.files.is_none());
+        let adopt = match (&self.git_flags, &self.files) {
+            (Some(flags), _) if is_all && needs_branch => {
+                let adopt = from_git("adopt", &workloads[0].namespace).with_flags(flags);
+                if has_namespaces { adopt.in_all_namespaces() } else { adopt }
             }
-        }
+            (_, Some(files)) if is_all => files.read_by(by_name.clone()).unwrap_or(by_name),
+            _ => by_name,
+        };
+        held_steps(Some(&self.flags.show(adopt)), deploy)
     }
 
     fn deploy_step(&self, item: &Committed<'_>) -> DeployStep {
@@ -446,19 +427,19 @@ fn branch_name(items: &[Committed<'_>]) -> String {
     format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"))
 }
 
-/// The steps that deploy while these `adopt` commands hold the workloads.
-fn held_steps(adopts: &[String], deploy: &DeployStep) -> Vec<String> {
+/// The steps that deploy while this `adopt` holds the workloads.
+fn held_steps(adopt: Option<&str>, deploy: &DeployStep) -> Vec<String> {
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
-    match (deploy, adopts) {
-        (_, []) => vec![text.clone()],
-        (DeployStep::Command(_), [adopt]) => vec![format!("{adopt} -- {text}")],
+    match (deploy, adopt) {
+        (_, None) => vec![text.clone()],
+        (DeployStep::Command(_), Some(adopt)) => vec![format!("{adopt} -- {text}")],
         // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
-        _ => {
-            let holds = adopts.iter().map(|adopt| format!("  {adopt} --hold"));
-            let first = format!("in a separate terminal{}:", if adopts.len() > 1 { " for each line" } else { "" });
-            let last = ["while the workloads are held:".to_owned(), format!("  {text}")];
-            [first].into_iter().chain(holds).chain(last).collect()
-        }
+        (DeployStep::Instruction(_), Some(adopt)) => vec![
+            "in a separate terminal:".to_owned(),
+            format!("  {adopt} --hold"),
+            "while the workloads are held:".to_owned(),
+            format!("  {text}"),
+        ],
     }
 }
 

@@ -15,7 +15,7 @@ fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
         root: "/src/shop".into(),
         files: None,
         git_flags: None,
-        reach: Reach::Selected,
+        has_sharers: false,
         current_dir: current_dir.into(),
         branch: branch.map(str::to_owned),
         default_branch: Some("main".to_owned()),
@@ -125,11 +125,7 @@ fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
         DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
     let want = [
         "git -C /src/shop push",
-        "in a separate terminal for each line:",
-        "  kubectl kapr adopt deployment/web -n a --hold",
-        "  kubectl kapr adopt deployment/web -n b --hold",
-        "while the workloads are held:",
-        "  kubectl apply -f /src/shop/all.yaml",
+        "kubectl kapr adopt a/deployment/web b/deployment/web -- kubectl apply -f /src/shop/all.yaml",
     ];
     assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
 }
@@ -163,4 +159,19 @@ fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
     let steps = checkout("/src/shop", Some("main")).next_steps(&items);
     assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");
     assert!(steps.contains("adopt deployment/api -n shop --hold\n") && steps.ends_with("it syncs prod\n"), "{steps}");
+}
+
+#[rstest]
+#[case::the_same(&["a", "b"], "-f values.yaml")]
+#[case::fewer(&["a"], "deployment/web -n a -f values.yaml")]
+#[case::others(&["a", "c"], "a/deployment/web c/deployment/web")]
+fn a_file_stands_only_for_exactly_its_workloads(#[case] committed: &[&str], #[case] selection: &str) {
+    let workloads = ["a", "b"].map(|namespace| WorkloadRef {
+        kind: WorkloadKind::Deployment,
+        namespace: namespace.into(),
+        name: "web".into(),
+    });
+    let files = Files { flags: " -f values.yaml".to_owned(), workloads: workloads.into() };
+    let checkout = Checkout { files: Some(files), ..checkout("/src/shop", Some("main")) };
+    assert_eq!(steps_in(&checkout, &sync(HEAD), committed), [format!("kubectl kapr adopt {selection} -- git push")]);
 }

@@ -3,6 +3,7 @@
 //! They have no connection flags, which only the command layer knows. They therefore do not implement `Display`:
 //! `render::connection_flags` formats them for a person. Only data, such as JSON and records, omits the flags.
 
+pub(crate) mod files;
 pub mod keeping;
 pub(crate) mod template_change;
 mod verb;
@@ -13,7 +14,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::verb::Verb;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, spans_namespaces};
+use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Program {
@@ -32,7 +33,7 @@ pub struct Suggestion {
     pub program: Program,
     /// The words before the operands, such as `persist status`.
     pub verb: Verb,
-    operands: Vec<String>,
+    operands: Vec<Operand>,
     namespace: Option<String>,
     /// Each with a leading space.
     pub flags: String,
@@ -40,11 +41,15 @@ pub struct Suggestion {
     deploys_with: Option<Box<Self>>,
     /// The tool that deploys its workloads.
     managed_by: Option<ManagedBy>,
-    /// The kind of its last workload.
-    kind: Option<WorkloadKind>,
     /// For a `commit`, the upgrade that gives a Helm release the values without git.
     helm_upgrade: Option<Box<Self>>,
     pub(crate) purpose: Purpose,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Operand {
+    Word(String),
+    Workload(WorkloadRef),
 }
 
 /// Why a command is suggested.
@@ -68,7 +73,6 @@ impl Suggestion {
             flags: String::new(),
             deploys_with: None,
             managed_by: None,
-            kind: None,
             helm_upgrade: None,
             purpose: Purpose::OfVerb,
         }
@@ -89,7 +93,7 @@ impl Suggestion {
 
     #[must_use]
     pub fn operand(mut self, word: impl fmt::Display) -> Self {
-        self.operands.push(word.to_string());
+        self.operands.push(Operand::Word(word.to_string()));
         self
     }
 
@@ -105,8 +109,25 @@ impl Suggestion {
 
     /// Names a workload and its namespace.
     #[must_use]
-    pub fn on(self, workload: &WorkloadRef) -> Self {
-        Self { kind: Some(workload.kind), ..self }.operand(workload).in_namespace(&workload.namespace)
+    pub fn on(mut self, workload: &WorkloadRef) -> Self {
+        if !self.workloads().any(|known| known == workload) {
+            self.operands.push(Operand::Workload(workload.clone()));
+        }
+        self.in_namespace(&workload.namespace)
+    }
+
+    /// Names exactly these workloads: with `-n` if they share a namespace, and otherwise as `NAMESPACE/TYPE/NAME`.
+    /// `None` if there is none, because a command without names may select everything.
+    pub(crate) fn on_each<'a>(self, workloads: impl IntoIterator<Item = &'a WorkloadRef>) -> Option<Self> {
+        Some(workloads.into_iter().fold(self, Self::on)).filter(Self::has_operands)
+    }
+
+    /// The workloads that it names.
+    pub(crate) fn workloads(&self) -> impl Iterator<Item = &WorkloadRef> {
+        self.operands.iter().filter_map(|operand| match operand {
+            Operand::Workload(workload) => Some(workload),
+            Operand::Word(_) => None,
+        })
     }
 
     /// Appends flags, each with a leading space.
@@ -135,7 +156,8 @@ impl Suggestion {
     #[must_use]
     pub(crate) fn managed_by(self, tool: Option<ManagedBy>) -> Self {
         let needs_format = self.verb == Verb::Export && self.flags.is_empty() && self.operands.len() == 1;
-        let format = match self.kind.filter(|_| needs_format) {
+        let kind = self.workloads().next().map(|workload| workload.kind);
+        let format = match kind.filter(|_| needs_format) {
             Some(kind) if !kind.merges_containers() => " --format json6902",
             // The default is a component of Kustomize.
             Some(_) if tool.is_none() => " --format strategic",
@@ -195,7 +217,7 @@ impl Suggestion {
     /// The same command for the workloads that these flags select.
     #[must_use]
     pub(crate) fn selecting(self, flags: &str) -> Self {
-        Self { operands: Vec::new(), namespace: None, kind: None, helm_upgrade: None, ..self }.with_flags(flags)
+        Self { operands: Vec::new(), namespace: None, helm_upgrade: None, ..self }.with_flags(flags)
     }
 
     /// Adds the workloads of `other`, if one command can do both.
@@ -205,12 +227,11 @@ impl Suggestion {
         }
         let takes_several = |one: &Self| {
             matches!(one.verb, Verb::Adopt | Verb::Commit | Verb::Resume)
-                && one.has_operands()
+                && one.workloads().next().is_some()
                 && one.flags.is_empty()
                 && one.deploys_with.is_none()
         };
-        let can_merge =
-            takes_several(self) && takes_several(other) && self.verb == other.verb && self.namespace == other.namespace;
+        let can_merge = takes_several(self) && takes_several(other) && self.verb == other.verb;
         if can_merge {
             self.helm_upgrade = None;
             self.operands.extend(other.operands.iter().cloned());
@@ -239,8 +260,15 @@ impl Suggestion {
             Program::Git => format!("git {verb}"),
             Program::Helm => format!("helm {verb}{flags}"),
         };
-        line.extend(self.operands.iter().flat_map(|operand| [" ", operand]));
-        line.extend(self.namespace.iter().flat_map(|namespace| [" -n ", namespace]));
+        let is_qualified = spans_namespaces(self.workloads());
+        for operand in &self.operands {
+            let _ = match operand {
+                Operand::Word(word) => write!(line, " {word}"),
+                Operand::Workload(workload) if is_qualified => write!(line, " {}/{workload}", workload.namespace),
+                Operand::Workload(workload) => write!(line, " {workload}"),
+            };
+        }
+        line.extend(self.namespace.iter().filter(|_| !is_qualified).flat_map(|namespace| [" -n ", namespace]));
         line.push_str(&self.flags);
         if let Some(deploy) = &self.deploys_with {
             let _ = write!(line, " -- {}", deploy.format(connection));
@@ -255,28 +283,6 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     Suggestion::kapr(verb).on(workload).with_flags(if needs_json_patch { " --format json6902" } else { flags })
-}
-
-/// The one command that continues the runs of these workloads. Names reach only one namespace.
-pub(crate) fn resume_all(workloads: &[WorkloadRef]) -> Option<Suggestion> {
-    let resume = (!workloads.is_empty()).then(|| Suggestion::kapr("resume"))?;
-    Some(if spans_namespaces(workloads) {
-        resume.with_flags(" --all -A")
-    } else {
-        workloads.iter().fold(resume, Suggestion::on)
-    })
-}
-
-/// The one `commit` in place of those for several namespaces. Their commits share a push, so one `adopt` must hold
-/// all of their workloads, and only one `commit` can suggest that.
-pub(crate) fn commit_all<'a>(commands: impl IntoIterator<Item = &'a Suggestion>) -> Option<Suggestion> {
-    let commands = commands.into_iter().collect::<Vec<_>>();
-    let first = *commands.first()?;
-    let are_commits = commands.iter().all(|one| one.verb == Verb::Commit && one.has_operands() && one.flags.is_empty());
-    let has_namespaces = commands.iter().any(|one| one.namespace != first.namespace);
-    let has_one_purpose = commands.iter().all(|one| one.purpose == first.purpose);
-    let purpose = if has_one_purpose { first.purpose } else { Purpose::OfVerb };
-    (are_commits && has_namespaces).then(|| Suggestion::kapr("commit").in_all_namespaces().with_purpose(purpose))
 }
 
 /// Gives the upgrade to the `adopt` among a workload's commands, or else to the `commit`.
