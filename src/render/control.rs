@@ -58,6 +58,11 @@ pub(crate) fn short_changes(action: ControlAction, run: &Run, has_several_contai
     texts.collect()
 }
 
+/// A run in the prompt of `--all`, which also selects other people's runs. `state` is named as in `status`.
+pub(crate) fn run_origin(number: u32, by: &str, state: &str) -> String {
+    format!("run {number}, started by {by}, {state}")
+}
+
 /// What a user may not expect of this run's rollback.
 pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
     let mut warnings = Vec::new();

@@ -8,9 +8,11 @@ use super::{AdoptArgs, AdoptTarget, context_name, deploy_command};
 use crate::cli::ui::confirm::{can_prompt, confirm};
 use crate::cli::ui::streams::warn;
 use crate::core::preflight::startup::description;
+use crate::core::record::journal::outcome_name;
 use crate::core::rollout::adopt::Adoptable;
 use crate::error::CommandResult;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::control::run_origin;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::text::plural;
@@ -91,9 +93,15 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcement
     let title =
         format!("Write validated values into the templates in namespace {namespace} of context {context}, {effect}.");
     Prompt::new(title)
+        .fields("runs", targets.iter().filter(|_| args.selection.all).flat_map(run_origins))
         .fields("change", targets.iter().map(describe))
         .fields("lower", announced.lowered)
         .fields("restart", announced.restarted)
         .fields("hold", hold)
         .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
+}
+
+fn run_origins(AdoptTarget { label, adoptable, .. }: &AdoptTarget<'_>) -> Vec<String> {
+    let origins = adoptable.runs.iter().map(|run| run_origin(run.started.run, &run.by, outcome_name(&run.outcome)));
+    origins.map(|origin| format!("{label}: {origin}")).collect()
 }

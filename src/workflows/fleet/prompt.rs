@@ -53,6 +53,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
         )
     });
     Prompt::new(title)
+        .fields("runs", run_origins(&pending, has_namespaces))
         .fields(
             "change",
             changes.map(|member| format!("{}: {}", member.workload.label(has_namespaces), member.changes.join("; "))),
@@ -61,4 +62,14 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
         .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
+}
+
+fn run_origins(members: &[&FleetMember], has_namespaces: bool) -> Vec<String> {
+    let has_contexts = members.windows(2).any(|pair| pair[0].context != pair[1].context);
+    let lines = members.iter().filter_map(|member| {
+        let context = member.context.as_ref().filter(|_| has_contexts);
+        let context = context.map(|context| format!(" of {context}")).unwrap_or_default();
+        Some(format!("{}{context}: {}", member.workload.label(has_namespaces), member.run_origin.as_ref()?))
+    });
+    lines.collect()
 }

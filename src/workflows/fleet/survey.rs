@@ -7,6 +7,7 @@ use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::inform;
+use crate::clock::Clock as _;
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
@@ -16,11 +17,13 @@ use crate::core::record::journal::Run;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta, WorkloadOutcome, approval};
 use crate::core::rollout::outcome::Outcome;
-use crate::engine::Shutdown;
+use crate::core::status::state_name;
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
+use crate::engine::{Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
+use crate::store::{RecordOwner, Store as _};
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
 use crate::workflows::pipeline::credentials::CredentialGuard;
 use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
@@ -223,6 +226,10 @@ async fn survey_control(
     }
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
     member.is_adopting = request.action != ControlAction::RollBack && run.is_adopting();
+    if request.args.selection.all && !request.args.yes {
+        let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
+        member.run_origin = Some(control::run_origin(run.started.run, &run.by, state_name(&run, &holder)));
+    }
     member.other_decreases = other_decreases;
     member.is_single = run.started.eligible == 1;
     member.pods = request.action.affected_pods(&run);

@@ -13,7 +13,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
 use crate::core::preflight::startup;
 use crate::core::record::evidence::recheck;
-use crate::core::record::journal::Record;
+use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::final_check::Live;
@@ -22,6 +22,8 @@ use crate::core::rollout::final_check::Live;
 pub struct Adoptable {
     pub workload: WorkloadView,
     pub validated: AdoptableValues,
+    /// The runs whose values it keeps, and the last run.
+    pub runs: Vec<RunSummary>,
     /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
     pub warnings: Vec<String>,
@@ -42,6 +44,9 @@ impl Adoptable {
     ) -> Result<Self, PreflightError> {
         let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let validated = AdoptableValues::of(record, standing, &workload, owned.clone())?;
+        let last = record.run.as_ref().map(|run| run.started.run);
+        let mut runs = record.all_runs();
+        runs.retain(|run| Some(run.started.run) == last || standing.validated.contains_key(&run.started.run));
         let (reference, target) = (&workload.reference, &validated.values);
         let unhealthy = Live::of(&workload, pods.iter(), now).unhealthy_at(record, target);
         if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy)
@@ -72,7 +77,7 @@ impl Adoptable {
             warnings.extend(hold_warnings(&workload, target, pods));
         }
         warnings.extend(unknown_owner_warning(&workload));
-        Ok(Self { workload, validated, new_pods, warnings, startup_gap: None })
+        Ok(Self { workload, validated, runs, new_pods, warnings, startup_gap: None })
     }
 
     /// Whether the template has the values, and no pod has to be resized first.

@@ -86,6 +86,9 @@ pub(crate) struct FleetMember {
     /// Counts only a run of the same revision that is not rolling back.
     #[serde(skip)]
     pub has_unfinished_or_validated_run: bool,
+    /// For the prompt of `--all`: who started its run, and the run's state.
+    #[serde(skip)]
+    pub run_origin: Option<String>,
     /// Its recorded run has `--pause manual`.
     #[serde(skip)]
     pub uses_approval: bool,
@@ -122,6 +125,7 @@ impl FleetMember {
             doubt: None,
             restores: false,
             has_unfinished_or_validated_run: false,
+            run_origin: None,
             uses_approval: false,
             is_adopting: false,
             other_decreases: Vec::new(),
@@ -188,6 +192,7 @@ impl FleetMember {
                 .or(was_aborted.then_some("an aborted run left the values unvalidated; run rollback first")),
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
+            run_origin: None,
             uses_approval: false,
             is_adopting: false,
             other_decreases: Vec::new(),
