@@ -64,6 +64,7 @@ mod scenario;
 mod selection;
 #[cfg(test)]
 mod sequence;
+mod shared_cluster;
 #[cfg(test)]
 mod shared_prometheus;
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::command_line::{recommendation, text};
 use crate::process::SIGTERM;
 use crate::shop::{Shop, deployment};
 
-const FAST: &str = "--steps 100% --pause 0s --min-ready 0s --yes";
+pub const FAST: &str = "--steps 100% --pause 0s --min-ready 0s --yes";
 const EVERY_WORKLOAD: &str = "pay/api pay/web shop/api shop/web";
 
 impl Shop {
@@ -50,7 +50,7 @@ impl Shop {
     }
 
     /// `NAMESPACE/APP` of the objects whose pod spec requests 150m.
-    fn raised(&self, plural: &str, pod_spec: &str) -> String {
+    pub fn raised(&self, plural: &str, pod_spec: &str) -> String {
         let view = self.sandbox.view();
         let all = ["pay", "shop"].into_iter().flat_map(|namespace| view.list(plural, namespace));
         let path = format!("{pod_spec}/containers/0/resources/requests/cpu");
@@ -61,7 +61,7 @@ impl Shop {
         Vec::from_iter(names.collect::<BTreeSet<_>>()).join(" ")
     }
 
-    fn raised_pods(&self) -> String {
+    pub fn raised_pods(&self) -> String {
         self.raised("pods", "/spec")
     }
 
