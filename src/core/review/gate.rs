@@ -47,6 +47,10 @@ pub(crate) enum Passage {
 }
 
 impl Gate {
+    pub(crate) const fn requires_canary(self) -> bool {
+        matches!(self, Self::Rollout { require_canary: true } | Self::Merge { require_canary: true })
+    }
+
     pub(crate) const fn passage(self, checkout: Checkout) -> Passage {
         match self {
             Self::Merge { .. } if !checkout.is_pushed() => Passage::NotPushed,
@@ -56,7 +60,7 @@ impl Gate {
     }
 
     pub(crate) fn action(self, review: &Review) -> Action {
-        if let Self::Rollout { require_canary: true } | Self::Merge { require_canary: true } = self
+        if self.requires_canary()
             && let Some(objection) = review.strict_objection()
         {
             return Action::Refuse(objection);

@@ -1,5 +1,7 @@
 //! What ties a live workload to the source that was found for it.
 
+use std::collections::BTreeSet;
+
 use super::{Committed, SourceQuery};
 use crate::repository::discovery::select::CandidateSource;
 use crate::repository::error::PlacementError;
@@ -20,6 +22,20 @@ impl Committed {
             Ok(source) => !names_namespace(&source),
             Err(error) => !matches!(error, PlacementError::Absent { .. } | PlacementError::NotRead { .. }),
         }
+    }
+
+    /// The manifests of its source that have its kind and name, or else all files of its chart.
+    pub(crate) fn defining_files(&self, query: &SourceQuery) -> Option<BTreeSet<String>> {
+        let live_values = query.live_values();
+        let lookup = self.lookup(query, &live_values);
+        let inputs = self.catalog.inputs(&lookup.select().ok()?.resolved.leaf).files.clone();
+        let manifests = &lookup.definitions().into_iter().map(str::to_owned).collect::<BTreeSet<_>>() & &inputs;
+        Some(if manifests.is_empty() { inputs } else { manifests })
+    }
+
+    /// A release whose values come from `--set` has no source, but a deploy of its chart may still reach it.
+    pub(crate) fn has_chart_of(&self, query: &SourceQuery) -> bool {
+        query.live.release_name().is_some() && !self.lookup(query, &query.live_values()).local_charts().is_empty()
     }
 }
 

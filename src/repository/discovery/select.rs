@@ -365,7 +365,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The charts in the work tree with the name of the workload's chart.
-    fn local_charts(&self) -> Vec<&'a str> {
+    pub(crate) fn local_charts(&self) -> Vec<&'a str> {
         match (&self.live.release, self.live.chart_label()) {
             (Some(release), _) => self.catalog.charts(|chart| chart["name"] == release["chart"]["metadata"]["name"]),
             (None, Some(label)) => self.catalog.charts(|chart| is_name_with_version(label, string(&chart["name"]))),

@@ -149,12 +149,12 @@ impl BranchReader {
         {
             reading = Reading::Read(source);
         }
-        if !matches!(self.identify(workload, &reach.chosen).await?, Identity::Certain) {
+        let is_selected = reach.selects(workload);
+        if !is_selected && !matches!(self.identify(workload, &reach.chosen).await?, Identity::Certain) {
             watched.source = Source::OfNamesake;
             return Ok(());
         }
 
-        let is_selected = reach.selects(workload);
         watched.source = match &reading {
             Reading::Absent => Source::Absent,
             Reading::Read(source) if !is_selected && !source.values.changes_deployed_template() => Source::Unconcerned,

@@ -18,7 +18,7 @@ use crate::workflows::selection::{self, Listed, Unread, scope_name};
 #[derive(Default)]
 pub(super) struct ChangedNamespaces {
     pub names: BTreeSet<String>,
-    /// The workloads elsewhere that only share their name with a changed manifest.
+    /// The workloads elsewhere that only share a name with a changed manifest, or with a chart.
     pub namesakes: BTreeSet<WorkloadRef>,
     /// The manifests name all of them: no change is left to a chart, an owner or a deploy command to place.
     is_complete: bool,
@@ -52,15 +52,14 @@ impl BranchReader {
         read_sources_ahead(&self.session, &others).await;
 
         for workload in others {
-            if found.names.contains(&workload.namespace)
-                || !matches!(Box::pin(self.read(&workload, false)).await?, Reading::Read(_))
-            {
+            if found.names.contains(&workload.namespace) {
                 continue;
             }
-            if self.is_matched_by_name(&workload).await? {
-                found.namesakes.insert(workload);
-            } else {
-                found.names.insert(workload.namespace);
+            match Box::pin(self.read(&workload, false)).await? {
+                Reading::Read(_) if self.is_matched_by_name(&workload).await? => drop(found.namesakes.insert(workload)),
+                Reading::Read(_) => drop(found.names.insert(workload.namespace)),
+                Reading::Absent if self.has_chart_of(&workload).await? => drop(found.namesakes.insert(workload)),
+                Reading::Absent | Reading::Untouched(_) | Reading::Unreadable(_) | Reading::Removed(_) => {}
             }
         }
         Ok(found)
@@ -102,6 +101,7 @@ impl Survey {
         } else if !args.all_namespaces {
             self.chosen = Chosen::in_namespace(&session.connection.namespace);
         }
+        self.chosen.needs_each_run = self.gate.requires_canary();
         if args.names().is_empty() && args.selector.is_none() {
             self.whole_namespaces = whole_namespaces(args, session, &items).await;
         }

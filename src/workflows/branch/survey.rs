@@ -197,7 +197,7 @@ impl Survey {
             Identity::Certain | Identity::Ambiguous(_) => {}
             Identity::Namesake => {
                 let name = workload.label(true);
-                warn(&[format!("{name} is left out: only its name matches a manifest that was rolled out elsewhere")]);
+                warn(&[format!("{name} is left out: only its name matches the manifest of another workload")]);
                 *reading = Reading::Absent;
             }
         }
@@ -415,9 +415,8 @@ impl Survey {
                     .hint("take the change out of the branch, or omit --require-canary"),
             )
         });
-        let unread = (self.is_partial
-            && matches!(self.gate, Gate::Rollout { require_canary: true } | Gate::Merge { require_canary: true }))
-        .then(|| CommandError::refused("it may change a namespace that you may not read"));
+        let unread = (self.is_partial && self.gate.requires_canary())
+            .then(|| CommandError::refused("it may change a namespace that you may not read"));
         combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).chain(unread).collect())
     }
 

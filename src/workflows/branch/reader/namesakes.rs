@@ -24,6 +24,8 @@ pub(crate) struct Chosen {
     /// Set if the selection lies in one namespace.
     pub namespace: Option<String>,
     pub workloads: BTreeSet<WorkloadRef>,
+    /// `--require-canary`: the manifest may be deployed to every candidate, so the run of one rules out no other.
+    pub needs_each_run: bool,
 }
 
 pub(crate) enum Identity {
@@ -43,12 +45,16 @@ pub(super) struct Namesakes {
 
 impl Chosen {
     pub(crate) fn in_namespace(namespace: &str) -> Self {
-        Self { namespace: Some(namespace.to_owned()), workloads: BTreeSet::new() }
+        Self { namespace: Some(namespace.to_owned()), ..Self::default() }
     }
 
     pub(crate) fn named(workloads: &[WorkloadRef]) -> Self {
         let only = workloads.first().filter(|_| !spans_namespaces(workloads));
-        Self { namespace: only.map(|first| first.namespace.clone()), workloads: workloads.iter().cloned().collect() }
+        Self {
+            namespace: only.map(|first| first.namespace.clone()),
+            workloads: workloads.iter().cloned().collect(),
+            needs_each_run: false,
+        }
     }
 
     fn includes(&self, workload: &WorkloadRef) -> bool {
@@ -65,30 +71,44 @@ impl BranchReader {
             return Ok(if self.is_matched_by_name(workload).await? { Identity::Namesake } else { Identity::Certain });
         }
 
-        let candidates = Box::pin(self.candidates_beside(workload)).await?;
-        if candidates.is_empty() || Box::pin(self.has_run_of_branch(workload)).await? {
+        let all = Box::pin(self.workloads_of_kind(workload.kind)).await?;
+        let others = all.iter().filter(|other| other.name == workload.name && *other != workload).collect::<Vec<_>>();
+        if others.is_empty()
+            || !self.is_matched_by_name(workload).await?
+            || Box::pin(self.has_run_of_branch(workload)).await?
+        {
             return Ok(Identity::Certain);
         }
-        for other in &candidates {
-            if chosen.includes(other) || Box::pin(self.has_run_of_branch(other)).await? {
+
+        let mut namespaces = BTreeSet::from([workload.namespace.as_str()]);
+        for other in others {
+            let has_better_claim = if self.is_matched_by_name(other).await? {
+                namespaces.insert(&other.namespace);
+                chosen.includes(other) || (!chosen.needs_each_run && Box::pin(self.has_run_of_branch(other)).await?)
+            } else {
+                let source = Box::pin(self.defining_files(other)).await?;
+                source.is_some() && source == Box::pin(self.defining_files(workload)).await?
+            };
+            if has_better_claim {
                 return Ok(Identity::Namesake);
             }
         }
-
-        let namespaces = candidates.iter().chain([workload]).map(|one| one.namespace.as_str());
-        Ok(Identity::Ambiguous(Problem::of_namesakes(&namespaces.collect())))
+        Ok(if namespaces.len() == 1 {
+            Identity::Certain
+        } else {
+            Identity::Ambiguous(Problem::of_namesakes(&namespaces))
+        })
     }
 
-    /// The other workloads with as much claim to its manifest.
-    async fn candidates_beside(&self, workload: &WorkloadRef) -> CommandResult<Vec<WorkloadRef>> {
-        let all = self.workloads_of_kind(workload.kind).await?;
-        let mut candidates = Vec::new();
-        for other in all.iter().filter(|other| other.name == workload.name && *other != workload) {
-            if self.is_matched_by_name(workload).await? && self.is_matched_by_name(other).await? {
-                candidates.push(other.clone());
-            }
-        }
-        Ok(candidates)
+    async fn defining_files(&self, workload: &WorkloadRef) -> CommandResult<Option<BTreeSet<String>>> {
+        let Ok(query) = self.query(workload).await? else { return Ok(None) };
+        self.with(&self.head, move |head| head.defining_files(&query)).await
+    }
+
+    /// Whether a chart in the repository has the name of the one that has installed the workload.
+    pub(crate) async fn has_chart_of(&self, workload: &WorkloadRef) -> CommandResult<bool> {
+        let Ok(query) = Box::pin(self.query(workload)).await? else { return Ok(false) };
+        self.with(&self.head, move |head| head.has_chart_of(&query)).await
     }
 
     /// Those in the namespaces that the user may read.
