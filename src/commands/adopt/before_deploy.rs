@@ -122,6 +122,12 @@ impl<'a> Outlook<'a> {
                 "{label} has an increase that this checkout lacks; if the command applies its manifest from here, that lowers {lowered}"
             )]);
         }
+        if self.workloads.iter().any(|watched| !watched.exposed.is_empty()) {
+            self.session.suggest(
+                "if the deployed branch has the increase, fetch, and deploy the merge; otherwise commit it there"
+                    .into(),
+            );
+        }
     }
 
     /// A merge on the server deploys the pushed branch, and not HEAD.

@@ -8,8 +8,20 @@ use crate::repository::json::{self, string};
 use crate::repository::live::LiveSource;
 
 impl LiveSource {
+    /// Whether Helm or an apply has written the workload since an `earlier` reading. `kubectl rollout undo` does neither.
+    pub(crate) fn was_applied_since(&self, earlier: &Self) -> bool {
+        self.applied_manifest() != earlier.applied_manifest()
+            || self.last_server_side_apply() > earlier.last_server_side_apply()
+    }
+
+    fn last_server_side_apply(&self) -> Option<&str> {
+        let managers = json::items(&self.workload["metadata"]["managedFields"]).iter();
+        let appliers = managers.filter(|one| one["operation"] == "Apply" && one["subresource"].is_null());
+        appliers.filter_map(|one| one["time"].as_str()).max()
+    }
+
     /// The manifest that Helm or a client-side apply has last applied.
-    pub(crate) fn applied_manifest(&self) -> Option<Value> {
+    fn applied_manifest(&self) -> Option<Value> {
         let live = &self.workload;
         let Some(release) = &self.release else {
             let annotation = &live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
@@ -23,22 +35,30 @@ impl LiveSource {
 }
 
 impl SourceQuery {
-    /// The requests and limits of [`LiveSource::applied_manifest`].
+    /// The requests and limits of the manifest that Helm or a client-side apply has last applied.
     pub(crate) fn applied_values(&self) -> Option<ContainerResources> {
         self.live.applied_manifest().as_ref().map(container_values)
     }
 }
 
 impl Rendition {
-    /// Whether a live workload has its values and images. Defaults and admission would blur a comparison of more.
+    /// Whether a live workload has its pod template.
     pub(crate) fn is_deployed_to(&self, live: &Value) -> bool {
-        container_values(live).gives_all(&self.values) && self.has_images_of(live)
+        container_values(live).gives_all(&self.values) && self.has_other_fields_of(live)
     }
 
-    pub(crate) fn has_images_of(&self, live: &Value) -> bool {
-        json::containers(self.manifest()).all(|(_, rendered)| {
-            json::containers(live).any(|(_, own)| own["name"] == rendered["name"] && own["image"] == rendered["image"])
-        })
+    /// The same, apart from resources. The API server adds defaults, drops empty values and respells quantities.
+    pub(crate) fn has_other_fields_of(&self, live: &Value) -> bool {
+        let quantities = ["resources", "sizeLimit", "divisor"].map(json::key);
+        let mut rendered = json::leaves(json::template(self.manifest()));
+        rendered.retain(|path, _| !quantities.iter().any(|key| path.contains(key)));
+
+        // An approximation proves no difference.
+        self.unverified.is_some()
+            || rendered.into_iter().all(|(path, value)| match json::get(json::template(live), &path) {
+                Value::Null => *value == "" || *value == 0 || *value == false,
+                own => json::is_same(own, value),
+            })
     }
 
     /// Whether a field of the live template has changed to what is rendered here. It may have, if the chart is not rendered.

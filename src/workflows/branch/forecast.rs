@@ -215,7 +215,7 @@ impl BranchReader {
         let template = running.applied(&merged.values, &merged.values);
         let mut findings = self.compare_deploy(workload, running, &merged.values, &template).await?;
         // The same template replaces no pod. The command may give a selected workload its image.
-        if live.template.gives_all(&template) && (merged.has_live_images || is_selected) {
+        if live.template.gives_all(&template) && (merged.has_live_fields || is_selected) {
             findings.lost.retain(|lost| !lost.is_only_on_pods);
             findings.decreases.retain(|decrease| decrease.new != live.template.given(&decrease.slot));
         }
@@ -228,7 +228,8 @@ impl BranchReader {
             && let Some(at_head) = Box::pin(self.values_at(workload, &self.head)).await?
             && at_head != merged.values
         {
-            exposed = running.compare(&running.applied(&at_head, &at_head), None).lost;
+            exposed = running.cuts_by(&running.applied(&at_head, &at_head));
+            exposed.retain(|cut| cut.new != template.given(&cut.slot));
         }
 
         watched.exposed = exposed;

@@ -164,6 +164,12 @@ impl Running {
         template
     }
 
+    /// Every value that the template lowers, whether it is rejected or not.
+    pub(crate) fn cuts_by(&self, template: &ContainerResources) -> Vec<Lowering> {
+        let findings = Self { values: self.values.clone(), rejected: Vec::new(), ..*self }.compare(template, None);
+        [findings.lost, findings.decreases].concat()
+    }
+
     /// Compares with a template that replaces the pods. Without `git`, an increase counts as lost if the template returns
     /// to the amount before it.
     pub(crate) fn compare(&self, template: &ContainerResources, git: Option<&GitPast>) -> Findings {

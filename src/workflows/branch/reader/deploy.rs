@@ -18,7 +18,8 @@ use crate::workflows::live_source::{live_source, with_owners};
 /// A workload as the merge renders it.
 pub(crate) struct MergedManifest {
     pub values: ContainerResources,
-    pub has_live_images: bool,
+    /// Apart from the values, the live template has what it renders.
+    pub has_live_fields: bool,
     /// The files that its source may read at HEAD.
     pub files: BTreeSet<String>,
 }
@@ -36,7 +37,7 @@ impl BranchReader {
 
         Ok(match self.render_merge(&query).await? {
             Ok(merged) => Ok(Some(MergedManifest {
-                has_live_images: merged.has_images_of(&query.live.workload),
+                has_live_fields: merged.has_other_fields_of(&query.live.workload),
                 files: self.footprint(&self.head, &query).await?.files,
                 values: merged.values,
             })),
@@ -61,31 +62,20 @@ impl BranchReader {
     pub(crate) async fn may_have_deployed(&self, watched: &Watched, later: &Session) -> CommandResult<bool> {
         let workload = &watched.live.reference;
         let Ok(query) = self.query(workload).await? else { return Ok(true) };
+        let after = live_source(later, None, workload).await?;
+        // The command may have flags or commits that no render has, or apply the checkout in place of the merge.
+        let was_applied = after.was_applied_since(&query.live);
         let merged = match self.render_merge(&query).await? {
             Ok(merged) => merged,
-            Err(PlacementError::Absent { .. }) => return Ok(false),
+            Err(PlacementError::Absent { .. }) => return Ok(was_applied && self.has_chart_of(workload).await?),
             Err(_) => return Ok(watched.source != Source::OfNamesake),
         };
 
-        let before = &query.live;
-        let after = live_source(later, None, workload).await?;
-        let is_rendered = merged.may_have_changed(&before.workload, &after.workload);
+        let is_rendered = merged.may_have_changed(&query.live.workload, &after.workload);
         if watched.source == Source::OfNamesake {
             return Ok(is_rendered && merged.is_deployed_to(&after.workload));
         }
-
-        // The command may have flags or commits that no render has.
-        let applied = after.applied_manifest();
-        if is_rendered || applied != before.applied_manifest() {
-            return Ok(true);
-        }
-        if applied.is_some() || watched.is_synced() {
-            return Ok(false);
-        }
-
-        // It may also apply the checkout in place of the merge.
-        let at_head = self.render(&self.head, &query, None).await?;
-        Ok(at_head.is_ok_and(|head| head.may_have_changed(&before.workload, &after.workload)))
+        Ok(is_rendered || was_applied)
     }
 
     async fn render_merge(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Rendition, PlacementError>> {
