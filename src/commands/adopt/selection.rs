@@ -160,8 +160,8 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         selection.add(session, snapshot, merge.to_hold, merge.reach);
         selection.waiting.extend(merge.waiting);
         selection.is_partial |= merge.is_partial;
-        warn_still_held(args, session, &merge.still_held.iter().map(|held| held.workload.clone()).collect::<Vec<_>>());
-        selection.is_partial |= merge.still_held.iter().any(|held| held.concerns_merge);
+        warn_still_held(args, session, &merge.still_held);
+        selection.is_partial |= !merge.still_held.is_empty();
         let not_held = merge.not_held.into_iter().map(|(workload, values)| (label(args, session, &workload), values));
         selection.not_held.extend(not_held);
     }

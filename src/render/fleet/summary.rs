@@ -34,6 +34,8 @@ use crate::render::term::text;
 /// Maximum reasons listed individually.
 const MAX_REASONS: usize = 20;
 
+const LEFT_OUT: &str = "Some changes were left out. The first warnings say why.\n";
+
 pub(crate) struct Summary {
     sink: Sink,
     terminal_width: usize,
@@ -89,7 +91,11 @@ impl Summary {
         for line in lines {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
         }
-        text + &self.totals_line(totals) + "\n" + &self.other_decreases(totals) + &next_commands(totals, &self.flags)
+        text + &self.totals_line(totals)
+            + "\n"
+            + if totals.again.lacks_changes { LEFT_OUT } else { "" }
+            + &self.other_decreases(totals)
+            + &next_commands(totals, &self.flags)
     }
 
     fn other_decreases(&self, totals: &FleetTotals) -> String {
@@ -284,9 +290,8 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             add_validated_earlier(&mut merged, totals);
         }
         // The gate refuses a merge until the whole branch is validated.
-        merged.retain(|(_, next)| {
-            !(next.verb == Verb::Adopt && next.reads_branch() && first_with(needs_rerun).is_some())
-        });
+        let is_whole = first_with(needs_rerun).is_none() && !totals.again.lacks_changes;
+        merged.retain(|(_, next)| is_whole || next.verb != Verb::Adopt || !next.reads_branch());
         for (item, suggestion) in merged {
             let export = flags.without_git(&suggestion);
             let label = if suggestion.purpose == Purpose::IfCommitted { command_label(&suggestion) } else { label };

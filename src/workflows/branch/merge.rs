@@ -26,17 +26,10 @@ pub(crate) struct Merge {
     pub reader: BranchReader,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
     pub waiting: Vec<String>,
-    /// Without those of `to_hold`, whose preflight reports the hold.
-    pub still_held: Vec<StillHeld>,
+    /// Those whose hold an earlier command has not ended. The preflight of `to_hold` reports such a hold itself.
+    pub still_held: Vec<WorkloadRef>,
     /// A namespace that the branch may change could not be read.
     pub is_partial: bool,
-}
-
-/// A workload whose hold an earlier command has not ended.
-pub(crate) struct StillHeld {
-    pub workload: WorkloadRef,
-    /// The branch changes the workload, or is merged already and may have changed it.
-    pub concerns_merge: bool,
 }
 
 pub(crate) async fn check(
@@ -72,21 +65,25 @@ pub(crate) async fn check(
     let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
 
     let records = survey.records(session).await;
-    let mut still_held = find_still_held(&records, &survey);
-    still_held.retain(|one| !to_hold.contains(&one.workload));
+    let mut still_held = find_still_held(session, &records, &survey);
+    still_held.retain(|one| !to_hold.contains(one));
 
     let reach = survey.reach();
     Ok(Merge { to_hold, not_held, reach, git, reader, waiting, still_held, is_partial: survey.is_partial })
 }
 
-fn find_still_held(records: &BTreeMap<WorkloadRef, Record>, survey: &Survey) -> Vec<StillHeld> {
+/// Those that the branch changes, or may have changed if it is merged already. Any other hold may be another team's, and
+/// is only named.
+fn find_still_held(session: &Session, records: &BTreeMap<WorkloadRef, Record>, survey: &Survey) -> Vec<WorkloadRef> {
     let is_ahead = survey.deployed.iter().any(|deployed| matches!(deployed.checkout, Checkout::Ahead { .. }));
 
     let mut still_held = Vec::new();
-    for (workload, record) in records {
-        if record.active().is_some_and(Run::may_hold_workload) {
-            let is_changed = survey.reviews().any(|(changed, _)| changed == workload);
-            still_held.push(StillHeld { workload: workload.clone(), concerns_merge: is_changed || !is_ahead });
+    for (workload, _) in records.iter().filter(|(_, record)| record.active().is_some_and(Run::may_hold_workload)) {
+        if !is_ahead || survey.reviews().any(|(changed, _)| changed == workload) {
+            still_held.push(workload.clone());
+        } else {
+            let name = workload.label(survey.has_namespaces());
+            session.warn(&[format!("{name} is still held by an adoption that has not finished")]);
         }
     }
     still_held

@@ -275,6 +275,7 @@ impl<'a> Fleet<'a> {
 
         Reselection {
             files: files.filter(|files| files.select_exactly(members)).map(|files| files.flags),
+            lacks_changes: self.options.is_unread,
             labels: labels.filter(|_| !self.options.is_partial),
             command_line: command_line.filter(|_| !reads_stdin),
         }

@@ -459,6 +459,8 @@ pub(crate) struct Reselection {
     pub files: Option<String>,
     /// The flags that select them by their labels.
     pub labels: Option<String>,
+    /// The source has changes that were not read, or were refused before the survey.
+    pub lacks_changes: bool,
     /// The command that continues with the unfinished ones.
     pub command_line: Option<String>,
 }
