@@ -9,6 +9,8 @@ use super::selection::SelectionArgs;
 
 // The arguments that `resume`, `rollback` and `abort` share.
 #[derive(Args, Clone, Debug, Default)]
+// These commands keep going anyway.
+#[command(mut_arg("keep_going", |arg| arg.hide(true)))]
 pub struct ControlArgs {
     #[command(flatten)]
     pub selection: SelectionArgs,

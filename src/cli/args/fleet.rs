@@ -18,6 +18,12 @@ pub struct FleetArgs {
     /// Without it, a rollout stops at the first failure, but not for a workload that is inconclusive because it is idle.
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
+    /// Roll each failed workload back, and go on with the others
+    ///
+    /// No further workload starts once at least 5, and more than a quarter of those started, have failed. Decreases are
+    /// counted apart from increases. With --require-canary, a refused workload is skipped.
+    #[arg(long, conflicts_with = "max_failed")]
+    pub keep_going: bool,
     #[command(flatten)]
     pub contexts_arg: ContextsArg,
     /// Finish each wave before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
@@ -44,7 +50,12 @@ impl ContextsArg {
 
 impl FleetArgs {
     pub(crate) const fn is_set(&self) -> bool {
-        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.contexts_arg.is_set()
+        self.parallel.is_some() || self.budget().is_some() || self.waves.is_some() || self.contexts_arg.is_set()
+    }
+
+    /// That of `--max-failed` or `--keep-going`.
+    pub(crate) const fn budget(&self) -> Option<MaxFailed> {
+        if self.keep_going { Some(MaxFailed::UntilCommonCause) } else { self.max_failed }
     }
 
     /// The contexts to connect to, from `--contexts` or else `--waves`. A `None` element is the current context.

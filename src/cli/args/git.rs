@@ -22,7 +22,7 @@ pub struct GitArgs {
     /// With --from git: refuse the whole branch unless every cut can get a canary
     ///
     /// Nothing is changed if a workload is refused, is below its kapr.dev/min, or has a cut that a resize cannot test. For
-    /// cuts, this implies --require-history 1h.
+    /// cuts, this implies --require-history 1h. A rollout with --keep-going only skips such workloads.
     #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
     pub require_canary: bool,
 }

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case("rollout", 310)]
+    #[case("rollout", 320)]
     #[case("revision", 80)]
     fn shared_flags_are_listed_only_by_options(#[case] name: &str, #[case] lines: usize) {
         let mut tree = command();

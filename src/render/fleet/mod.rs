@@ -25,7 +25,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
 use crate::core::rollout::outcome::{Goal, Outcome};
 
-const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
+const BUDGET_EXCEEDED: &str = "too many failures: not starting more workloads";
 
 /// The reporter of a fleet.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {

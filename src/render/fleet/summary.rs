@@ -18,7 +18,7 @@ use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::fleet::approval::Incomplete;
-use crate::core::rollout::fleet::{FleetEvent, FleetItem, FleetTotals};
+use crate::core::rollout::fleet::{FleetEvent, FleetItem, FleetTotals, Reselection};
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::render::Reporter;
 use crate::render::command_label::command_label;
@@ -307,12 +307,17 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     }
     if first_with(needs_rerun).is_some() {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
-        add(label, &text::sanitize(totals.again.command_line.as_deref().unwrap_or("rerun the same command")));
+        add(label, &text::sanitize(&rerun(&totals.again)));
     }
     for line in follow_up_commands(totals, flags) {
         add("to check tomorrow", &line);
     }
     text
+}
+
+fn rerun(again: &Reselection) -> String {
+    let with = if again.added_flag.is_empty() { "" } else { " with" };
+    again.command_line.clone().unwrap_or_else(|| format!("rerun the same command{with}{}", again.added_flag))
 }
 
 fn history_of_run(item: &FleetItem) -> Suggestion {

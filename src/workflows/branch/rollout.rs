@@ -119,15 +119,19 @@ async fn runs(
 ) -> CommandResult<Loaded<RunSpec>> {
     let args = &rollout.recommendation;
     let require_canary = rollout.git.require_canary;
-    if require_canary && let Some(error) = survey.refusal(REFUSAL) {
+    let skips_refused = require_canary && rollout.fleet.keep_going;
+    let is_all_or_nothing = require_canary && !skips_refused;
+    if is_all_or_nothing && let Some(error) = survey.refusal(REFUSAL) {
         return Err(error);
     }
+
     let mut errors = Vec::from_iter(survey.unreadable_error());
+    errors.extend(survey.refusals_of_other_kinds());
     let mut specs = Vec::new();
     for Touched { workload, source, review } in &survey.touched {
         let Some(review) = review else { continue };
         match survey.gate.action(review) {
-            Action::Refuse(objection) if review.target.is_empty() => {
+            Action::Refuse(objection) if review.target.is_empty() || skips_refused => {
                 errors.push(survey.placed(objection.into_error(workload.clone()).into(), workload));
             }
             // The preflight of its run asks the gate again, so a refused workload has a row in the result.
@@ -148,7 +152,7 @@ async fn runs(
         return Err(error);
     }
     let specs = args.with_analysis_resolved(specs, Some(session))?;
-    if require_canary {
+    if is_all_or_nothing {
         require_preflights(rollout, session, survey, &specs).await?;
     }
     Ok(Loaded { items: specs, is_partial })

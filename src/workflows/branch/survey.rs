@@ -408,16 +408,20 @@ impl Survey {
             let Action::Refuse(objection) = self.gate.action(review) else { return None };
             Some(self.placed(objection.into_error(workload.clone()).into(), workload))
         });
-        let others = self.other_objects().filter_map(|(object, review)| {
+        let others = self.refusals_of_other_kinds();
+        let unread = (self.is_partial && self.gate.requires_canary())
+            .then(|| CommandError::refused("it may change a namespace that you may not read"));
+        combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).chain(unread).collect())
+    }
+
+    pub(super) fn refusals_of_other_kinds(&self) -> impl Iterator<Item = CommandError> {
+        self.other_objects().filter_map(|(object, review)| {
             let Action::Refuse(objection) = self.gate.action(&review) else { return None };
             Some(
                 CommandError::refused(format!("{object}: {objection}"))
                     .hint("take the change out of the branch, or omit --require-canary"),
             )
-        });
-        let unread = (self.is_partial && self.gate.requires_canary())
-            .then(|| CommandError::refused("it may change a namespace that you may not read"));
-        combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).chain(unread).collect())
+        })
     }
 
     /// With `-A`, an error about a workload needs its namespace.

@@ -108,7 +108,7 @@ impl<'a> Fleet<'a> {
     fn start(workloads: &'a [Surveyed<'a>], options: Options<'a>, screen: &'a Screen<FleetEvent>) -> Self {
         let start_event = options.start_event(workloads);
         let mut slots = schedule_slots(&workloads.iter().collect::<Vec<_>>(), options.waves);
-        let mut rule = StopRule::Budget;
+        let mut rule = if options.keeps_going() { StopRule::CommonCause } else { StopRule::Budget };
         if options.is_sequence {
             for slot in &mut slots {
                 slot.awaits_room = false;
@@ -261,8 +261,15 @@ impl<'a> Fleet<'a> {
         let selection = self.options.selection;
         // A sequence would be refused as a whole, or stop at the same workload again.
         let is_stuck = self.error.as_ref().is_some_and(|error| !matches!(error.kind, ErrorKind::Stopped(_)));
-        let command_line =
-            Scope::current().command_line().map(|line| if is_stuck { line + " --parallel 1" } else { line });
+        let has_failure = self.outcomes.iter().flatten().any(|ended| ended.outcome.counts_as_failure());
+        let remedy = if self.options.lacks_budget && has_failure {
+            " --keep-going"
+        } else if is_stuck {
+            " --parallel 1"
+        } else {
+            ""
+        };
+        let command_line = Scope::current().command_line().map(|line| line + remedy);
         let reads_stdin = selection.is_some_and(|selection| selection.filename.iter().any(|file| file == "-"));
 
         // The files or labels may also select workloads that were left out before the survey.
@@ -278,6 +285,7 @@ impl<'a> Fleet<'a> {
             lacks_changes: self.options.is_unread,
             labels: labels.filter(|_| !self.options.is_partial),
             command_line: command_line.filter(|_| !reads_stdin),
+            added_flag: remedy,
         }
     }
 }

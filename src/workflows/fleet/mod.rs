@@ -46,6 +46,8 @@ pub(crate) struct Options<'a> {
     max_failed: MaxFailed,
     /// `--max-failed` was given, so a workload that is held for lack of load counts against it.
     counts_idle: bool,
+    /// It is a rollout that stops at its first failure, because no flag says otherwise.
+    lacks_budget: bool,
     waves: Option<&'a Waves>,
     /// The first words of the prompt.
     action: &'static str,
@@ -75,8 +77,9 @@ impl<'a> Options<'a> {
     pub(crate) fn rollout(args: &'a RolloutArgs, coverage: &'a Coverage) -> Self {
         Self {
             parallel: args.fleet.parallel.unwrap_or(Parallel::Count(1)),
-            max_failed: args.fleet.max_failed.unwrap_or_default(),
+            max_failed: args.fleet.budget().unwrap_or_default(),
             counts_idle: args.fleet.max_failed.is_some(),
+            lacks_budget: args.fleet.budget().is_none(),
             waves: args.fleet.waves.as_ref(),
             action: "Resize",
             unchanged_label: "already at the values",
@@ -99,6 +102,7 @@ impl<'a> Options<'a> {
             parallel: fleet.parallel.unwrap_or(Parallel::Auto),
             max_failed: fleet.max_failed.unwrap_or(MaxFailed::Percent(100)),
             counts_idle: fleet.max_failed.is_some(),
+            lacks_budget: false,
             waves: fleet.waves.as_ref(),
             action: match request.action {
                 ControlAction::Resume => "Resume the runs on",
@@ -127,6 +131,10 @@ impl<'a> Options<'a> {
             return Self { parallel: Parallel::Count(pending.len()), ..self };
         }
         self
+    }
+
+    fn keeps_going(self) -> bool {
+        self.max_failed == MaxFailed::UntilCommonCause
     }
 
     /// Blocks nothing unless `--waves` lists contexts.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Options;
 use super::survey::Surveyed;
 use crate::core::model::workload::spans_namespaces;
-use crate::core::rollout::fleet::{FleetMember, MaxFailed, RequestsDelta};
+use crate::core::rollout::fleet::{FleetMember, MaxFailed, RequestsDelta, common_cause};
 use crate::render::prompt::Prompt;
 use crate::render::term::text::plural;
 use crate::render::{decreases, fleet};
@@ -29,6 +29,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
     let failure_budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
         MaxFailed::Count(0) | MaxFailed::Percent(0) => "; no further workload starts after a failure".to_owned(),
+        MaxFailed::UntilCommonCause => format!("; no further workload starts once {}", common_cause::RULE),
         max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
     };
     let delta = pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta));

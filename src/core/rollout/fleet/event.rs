@@ -463,6 +463,8 @@ pub(crate) struct Reselection {
     pub lacks_changes: bool,
     /// The command that continues with the unfinished ones.
     pub command_line: Option<String>,
+    /// What that command has beyond the user's own, so that it gets further.
+    pub added_flag: &'static str,
 }
 
 /// The fleet result: the last line of `-o json`, and the summary table.

@@ -4,6 +4,7 @@
 //! workloads and resumes interrupted ones.
 
 pub(crate) mod approval;
+pub(crate) mod common_cause;
 mod event;
 pub(crate) mod overlaps;
 pub(crate) mod promotion;
@@ -19,6 +20,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use self::common_cause::Trials;
 use super::outcome::{Goal, Outcome};
 use crate::core::base::exit::Exit;
 use crate::core::record::run::outcome::StopReason;
@@ -65,6 +67,8 @@ impl FromStr for Parallel {
 pub enum MaxFailed {
     Count(usize),
     Percent(u8),
+    /// `--keep-going`, whose budget grows with the workloads that have started.
+    UntilCommonCause,
 }
 
 impl Default for MaxFailed {
@@ -79,6 +83,7 @@ impl MaxFailed {
         match self {
             Self::Count(count) => count,
             Self::Percent(percent) => workloads * usize::from(percent) / 100,
+            Self::UntilCommonCause => workloads,
         }
     }
 }
@@ -100,6 +105,7 @@ impl fmt::Display for MaxFailed {
         match self {
             Self::Count(count) => write!(f, "{count}"),
             Self::Percent(percent) => write!(f, "{percent}%"),
+            Self::UntilCommonCause => f.write_str("--keep-going"),
         }
     }
 }
@@ -109,6 +115,8 @@ impl fmt::Display for MaxFailed {
 pub(crate) enum StopRule {
     /// Once the failure budget is exceeded. A tolerated failure makes the fleet partly done.
     Budget,
+    /// Like `Budget`, once the failures probably have a common cause.
+    CommonCause,
     /// At the first workload that does not succeed, whose exit code is that of the command. A paused workload stops the
     /// others only if the user has declined to approve it, so that one `resume` approves a step of each.
     FirstFailure { prompts_for_approval: bool },
@@ -143,6 +151,19 @@ pub struct ScheduleSlot {
     pub is_cut: bool,
 }
 
+/// The workloads whose failures are counted together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Peers {
+    cluster: usize,
+    are_cuts: bool,
+}
+
+impl ScheduleSlot {
+    const fn peers(self) -> Peers {
+        Peers { cluster: self.cluster, are_cuts: self.is_cut }
+    }
+}
+
 /// A number of workloads, and how many of them are cuts.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
@@ -169,6 +190,7 @@ pub struct FleetScheduler {
     /// Whether a workload that is held for lack of load counts as a failure.
     counts_idle: bool,
     rule: StopRule,
+    trials: BTreeMap<Peers, Trials>,
     /// The exit code set by a signal or by the rule.
     stopped: Option<Exit>,
 }
@@ -176,7 +198,16 @@ pub struct FleetScheduler {
 impl FleetScheduler {
     pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
         let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
-        Self { members, parallel, passed: None, max_failed, counts_idle: true, rule: StopRule::Budget, stopped: None }
+        Self {
+            members,
+            parallel,
+            passed: None,
+            max_failed,
+            counts_idle: true,
+            rule: StopRule::Budget,
+            trials: BTreeMap::new(),
+            stopped: None,
+        }
     }
 
     /// Lets the concurrency grow, if `parallel` does.
@@ -244,10 +275,13 @@ impl FleetScheduler {
             }
             let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
             let limit = self.concurrency(slot.cluster);
-            running.all < limit.all && (!slot.is_cut || running.cuts < limit.cuts)
+            let trials = self.trials.get(&slot.peers()).filter(|_| self.rule == StopRule::CommonCause);
+            let is_admitted = trials.is_none_or(|trials| trials.admit_another(self.parallel));
+            is_admitted && running.all < limit.all && (!slot.is_cut || running.cuts < limit.cuts)
         };
         let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
+        self.trials.entry(self.members[next].0.peers()).or_default().start();
         Some(next)
     }
 
@@ -255,6 +289,9 @@ impl FleetScheduler {
         let (slot, state) = &mut self.members[member];
         if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
             passed.entry(slot.cluster).or_default().count(*slot);
+        }
+        if *state == MemberState::Running {
+            self.trials.entry(slot.peers()).or_default().end(&outcome);
         }
         if *state == MemberState::Running && self.rule.stops_after(&outcome) {
             self.stopped.get_or_insert(outcome.exit());
@@ -270,7 +307,11 @@ impl FleetScheduler {
     /// Whether the failure budget is exceeded.
     pub(crate) fn is_budget_exceeded(&self) -> bool {
         let counts = |outcome: &&Outcome| outcome.counts_as_failure() && (self.counts_idle || !outcome.lacks_load());
-        self.rule == StopRule::Budget && self.outcomes().flatten().filter(counts).count() > self.max_failed
+        match self.rule {
+            StopRule::Budget => self.outcomes().flatten().filter(counts).count() > self.max_failed,
+            StopRule::CommonCause => self.trials.values().any(|trials| trials.have_common_cause()),
+            StopRule::FirstFailure { .. } => false,
+        }
     }
 
     /// The exit code once no workload is running.
@@ -283,7 +324,7 @@ impl FleetScheduler {
                 | Outcome::Unfinished(StopReason::TimedOut | StopReason::AwaitingApproval { .. })
                 | Outcome::StoppedWhilePersisting(StopReason::TimedOut)),
             ) => outcome.exit(),
-            Some(_) | None if self.rule == StopRule::Budget => Exit::PartiallyDone,
+            Some(_) | None if matches!(self.rule, StopRule::Budget | StopRule::CommonCause) => Exit::PartiallyDone,
             // It was left out before the prompt.
             Some(Outcome::Refused) => Exit::PartiallyDone,
             Some(outcome) => outcome.exit(),
