@@ -58,8 +58,9 @@ pub(crate) async fn plan_each<'a>(targets: &'a [Target<'_>], clusters: &Clusters
         let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await;
         Some(Planned { session, spec, report })
     });
-    let plans = plans.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
-    progress::during(clusters.sessions[0].mode(), "planning", None, plans).await
+    let plans =
+        plans.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).filter_map(std::future::ready).collect();
+    progress::during(clusters.sessions[0].mode(), "planning", (targets.len() > 1).then_some(targets.len()), plans).await
 }
 
 /// Prints the full plan of each rollout.

@@ -1,4 +1,5 @@
 //! A spinner or progress bar on stderr for every wait that has no live view, such as connecting or planning.
+//! A log gets a line now and then instead.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -6,11 +7,19 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use tokio::time::{Instant, interval_at};
 
+use super::streams::write_stderr;
 use crate::render::TICK;
 use crate::render::term::mode::{Mode, Progress};
 
 /// Shorter waits show nothing.
 const DELAY: Duration = Duration::from_secs(1);
+
+const LOG_INTERVAL: Duration = Duration::from_secs(20);
+
+tokio::task_local! {
+    /// The count of a wait that is logged. Its bar is never drawn.
+    static LOGGED: ProgressBar;
+}
 
 /// A process has one terminal, so there is at most one bar.
 static CURRENT: Mutex<Option<ProgressBar>> = Mutex::new(None);
@@ -38,6 +47,9 @@ pub(crate) async fn during<T>(
     work: impl Future<Output = T>,
 ) -> T {
     let mut work = Box::pin(work);
+    if mode.progress == Progress::Plain && LOGGED.try_with(|_| ()).is_err() {
+        return logging(message, total, work).await;
+    }
     if mode.progress != Progress::Live || current().is_some() {
         return work.await;
     }
@@ -59,6 +71,26 @@ pub(crate) async fn during<T>(
     }
 }
 
+async fn logging<T>(message: &str, total: Option<usize>, work: impl Future<Output = T>) -> T {
+    let count = ProgressBar::with_draw_target(total.map(|total| total as u64), ProgressDrawTarget::hidden());
+    let began = Instant::now();
+    let mut work = std::pin::pin!(LOGGED.scope(count.clone(), work));
+    loop {
+        if let Ok(result) = tokio::time::timeout(LOG_INTERVAL, &mut work).await {
+            return result;
+        }
+        if !count.is_finished() {
+            let total = count.length().filter(|total| *total > 0);
+            let done = total.map(|total| format!(": {} of {total}", count.position())).unwrap_or_default();
+            write_stderr(&format!("{message}{done} ({}s)\n", began.elapsed().as_secs()));
+        }
+    }
+}
+
+fn counted() -> Option<ProgressBar> {
+    LOGGED.try_with(Clone::clone).ok().or_else(|| current().clone())
+}
+
 fn draw() {
     if let Some(bar) = &*current() {
         if bar.is_hidden() {
@@ -70,14 +102,14 @@ fn draw() {
 
 /// Counts one item of the total as done.
 pub(crate) fn advance() {
-    if let Some(bar) = &*current() {
+    if let Some(bar) = counted() {
         bar.inc(1);
     }
 }
 
 /// Sets the position of a bar whose total is not known in advance.
 pub(crate) fn update(done: usize, total: usize) {
-    if let Some(bar) = &*current() {
+    if let Some(bar) = counted() {
         bar.set_length(total as u64);
         bar.set_position(done as u64);
     }
@@ -87,6 +119,7 @@ pub(crate) fn update(done: usize, total: usize) {
 pub(crate) fn clear() {
     // Dropping the bar erases it (`ProgressFinish::AndClear`).
     current().take();
+    let _ = LOGGED.try_with(ProgressBar::finish);
 }
 
 /// Hides the bar while `print` writes to the terminal.

@@ -35,9 +35,9 @@ impl Tally {
 
     /// Shows the tally while `work` runs.
     pub(super) async fn during<T>(&self, session: &Session, tools: &Tools, work: impl Future<Output = T>) -> T {
-        let mut work = Box::pin(progress::during(session.mode(), "rendering", Some(self.total), work));
+        let mut work = Box::pin(work);
         if session.mode().progress == Progress::Live {
-            return work.await;
+            return progress::during(session.mode(), "rendering", Some(self.total), work).await;
         }
         loop {
             if let Ok(result) = tokio::time::timeout(REPORT_INTERVAL, &mut work).await {

@@ -9,8 +9,8 @@ use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
 use super::{Chosen, Identity, MAX_NAMES, hold};
 use crate::cli::session::{Session, read_concurrently};
-use crate::cli::ui::signals;
 use crate::cli::ui::streams::warn;
+use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::base::name_list::name_list;
@@ -135,7 +135,8 @@ impl Survey {
         let signals = signals::current()?;
         signals.interruptible("interrupted", read_sources_ahead(session, workloads)).await?;
         let mut readings = Vec::new();
-        for workload in workloads {
+        for (index, workload) in workloads.iter().enumerate() {
+            progress::update(index + 1, workloads.len());
             let reading = self.read_source(reader, workload).await;
             readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
         }
