@@ -1,5 +1,6 @@
 //! The steps that several commands share. docs/architecture.md has the order in which the modules may import each other.
 
+pub(crate) mod adoption;
 pub(crate) mod branch;
 pub(crate) mod contexts;
 mod control;

@@ -26,6 +26,7 @@ use crate::core::rollout::adopt::{Adoptable, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::workflows::adoption::AdoptionPreflight;
 use crate::workflows::records::fail_if_locked;
 
 /// The selected workloads after their preflight.
@@ -74,12 +75,12 @@ impl<'a> Checked<'a> {
 /// Leaves out the cuts of a pull request, unless the checkout that is deployed has them.
 async fn check_one(
     args: &AdoptArgs,
+    session: &Session,
     snapshot: &Snapshot,
     workload: &WorkloadRef,
-    how: Selected,
+    preflight: &AdoptionPreflight,
 ) -> Result<AdoptionCheck, PreflightFailure> {
-    let preflight = snapshot.session.preflight();
-    let check = Box::pin(preflight.check_adoption(workload, args.options(), how, &ContainerResources::new())).await?;
+    let check = Box::pin(preflight.check(&snapshot.session, session, workload, &ContainerResources::new())).await?;
     let AdoptionCheck::Ready(adoptable) = &check else { return Ok(check) };
     let cuts = &adoptable.validated.unmerged_cuts;
     if cuts.is_empty() {
@@ -95,7 +96,7 @@ async fn check_one(
         snapshot.session.warn(&[format!("{label}: {values} is left out, because its pull request is not merged")]);
         cuts.clone()
     };
-    Box::pin(preflight.check_adoption(workload, args.options(), how, &lacking)).await
+    Box::pin(preflight.check(&snapshot.session, session, workload, &lacking)).await
 }
 
 /// A killed `adopt` holds many workloads. `selected` are those of the command in the cluster of the `locked` one.
@@ -139,8 +140,9 @@ pub(super) async fn check_all<'a>(
     selected: Vec<SelectedWorkload<'a>>,
     how: Selected,
 ) -> CommandResult<Checked<'a>> {
+    let preflight = &AdoptionPreflight::new(args.options(), how);
     let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
-        let result = Box::pin(check_one(args, &snapshot, &reference, how)).await;
+        let result = Box::pin(check_one(args, session, &snapshot, &reference, preflight)).await;
         if result.is_err()
             && let Err(error) = fail_if_locked(session, &reference).await
         {

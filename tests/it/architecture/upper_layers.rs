@@ -15,6 +15,7 @@ const WORKFLOWS: &[&str] = &[
     "validated_values",
     "deny_list",
     "followup",
+    "adoption",
     "renderers",
     "live_source",
     "operated",

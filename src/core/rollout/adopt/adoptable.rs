@@ -6,9 +6,10 @@ use super::AdoptableValues;
 use super::options::AdoptOptions;
 use super::preflight::hold_warnings;
 use crate::core::analysis::caveat::Gap;
+use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
 use crate::core::preflight::startup;
@@ -17,6 +18,9 @@ use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::final_check::Live;
+
+/// The most pods that a warning names.
+const MAX_NAMES: usize = 3;
 
 /// A workload whose pods allow an adoption.
 pub struct Adoptable {
@@ -58,7 +62,11 @@ impl Adoptable {
         // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
         let healthy = owned.filter(|pod| unhealthy.iter().all(|entry| entry.pod != pod.name));
         let healthy = healthy.filter(|pod| pod.is_ready() || !options.allow_unhealthy || !validated.is_on(pod));
-        let new_pods = validated.count_pods_to_resize(record, &workload, healthy, server_minor)?;
+        let is_deploy = options.hold_timeout.is_some() && !workload.template.gives_all(target);
+        let (replaced, kept) = healthy.partition::<Vec<_>, _>(|pod| {
+            is_deploy && is_left_to_controller(reference.kind, pod, validated.is_on(pod))
+        });
+        let new_pods = validated.count_pods_to_resize(record, &workload, kept.into_iter(), server_minor)?;
         let startup_warning = startup::warning(options.verify_startup, &workload, target, pods).and_then(|warning| {
             if options.verify_startup.is_some() {
                 Some(warning)
@@ -70,6 +78,7 @@ impl Adoptable {
             .notes()
             .chain(validated.note.clone())
             .chain(startup_warning)
+            .chain(replacement_warning(&replaced))
             .chain(recheck::describe(&unhealthy))
             .collect::<Vec<_>>();
         let waits_for_external_apply = options.hold_timeout.is_some();
@@ -91,6 +100,17 @@ impl Adoptable {
         let needs_no_entry = self.validated.ended_as_persisted || self.validated.new_run.is_some();
         self.is_in_template() && needs_no_entry && verify_startup.is_none()
     }
+}
+
+/// A DaemonSet's controller can replace one pod and keep the others, so an adoption does not wait for a pod that cannot
+/// be resized yet.
+pub(super) fn is_left_to_controller(kind: WorkloadKind, pod: &PodView, has_values: bool) -> bool {
+    kind == WorkloadKind::DaemonSet && !pod.is_ready() && !has_values
+}
+
+fn replacement_warning(pods: &[&PodView]) -> Option<String> {
+    let names = name_list(pods.iter().map(|pod| &*pod.name), MAX_NAMES);
+    (!pods.is_empty()).then(|| format!("the pods that are not ready and lack the values are not kept: {names}"))
 }
 
 #[cfg(test)]

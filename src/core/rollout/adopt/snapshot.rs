@@ -83,11 +83,16 @@ impl WorkloadSnapshot {
     /// Whether the controller counts every pod as updated. Its cache may lag, so releasing the workload before then
     /// would replace the pods.
     pub(super) fn are_pods_updated(&self) -> bool {
+        self.are_pods_updated_except(0)
+    }
+
+    /// `replaced`: the number of pods that keep their old revision on purpose.
+    pub(super) fn are_pods_updated_except(&self, replaced: usize) -> bool {
         let status_count = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
         let (updated, total) = self.kind.pod_count_fields();
         // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
         let covers_live_pods = !self.kind.has_replica_sets()
-            && usize::try_from(status_count(updated)).is_ok_and(|count| count >= self.pods.len());
+            && usize::try_from(status_count(updated)).is_ok_and(|count| count + replaced >= self.pods.len());
         self.is_observed() && (status_count(updated) == status_count(total) || covers_live_pods)
     }
 

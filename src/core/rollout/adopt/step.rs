@@ -12,6 +12,7 @@
 
 use serde_json::{Value, json};
 
+use super::adoptable::is_left_to_controller;
 use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
 use super::{argo, preparation};
 use crate::core::model::pod::{PodView, REVISION_HASH};
@@ -244,13 +245,18 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
     let Some(revision) = snapshot.update_revision.as_ref().filter(|_| snapshot.is_observed()) else {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     };
-    if snapshot.outdated_pods().next().is_some() {
+    let is_deploy = adoption.manifest_deadline.is_some() && !adoption.is_undo;
+    let (replaced, to_relabel) = snapshot.outdated_pods().partition::<Vec<_>, _>(|pod| {
+        let has_values = preparation::has_values(adoption, pod);
+        // A pod that was left out may have become ready since the hold has ended.
+        let was_left_out = snapshot.kind == WorkloadKind::DaemonSet && !has_values && !snapshot.is_held();
+        is_deploy && (is_left_to_controller(snapshot.kind, pod, has_values) || was_left_out)
+    });
+    if !to_relabel.is_empty() {
         if !snapshot.is_held() {
             return AdoptionStep::HoldLost;
         }
-        return AdoptionStep::Write(
-            snapshot.outdated_pods().map(|pod| relabel(pod, &[(REVISION_HASH, revision)])).collect(),
-        );
+        return AdoptionStep::Write(to_relabel.iter().map(|pod| relabel(pod, &[(REVISION_HASH, revision)])).collect());
     }
     if let Some(write) = reset_current_revision(adoption, snapshot) {
         return AdoptionStep::Write(vec![write]);
@@ -261,7 +267,7 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
         snapshot.kind.hold_method() == Some(HoldMethod::Partition) && snapshot.strategy()["type"] != "OnDelete";
     let awaits_current_revision =
         uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.has_all_pods_ready();
-    if snapshot.is_held() && (awaits_current_revision || !snapshot.are_pods_updated()) {
+    if snapshot.is_held() && (awaits_current_revision || !snapshot.are_pods_updated_except(replaced.len())) {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
     finish(adoption, snapshot)

@@ -176,6 +176,15 @@ impl<'a> Live<'a> {
         Self { workload, pods, ended, now }
     }
 
+    /// A new pod that is not ready yet.
+    pub(crate) fn starting_pod(&self) -> Option<&'a PodView> {
+        /// After this time, a pod is stuck. It is the default `progressDeadlineSeconds`.
+        const MAX_AGE: std::time::Duration = std::time::Duration::from_mins(10);
+
+        let mut unready = self.pods.iter().copied().filter(|pod| !pod.is_ready());
+        unready.find(|pod| pod.created_at.is_some_and(|created| elapsed(created, self.now) < MAX_AGE))
+    }
+
     /// The number of pods with the run's values, and the problems.
     fn compare(&self, record: &Record, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
         let started = &expected(&run.started, run.outcome());

@@ -72,7 +72,7 @@ pub(super) fn plan(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<P
 }
 
 /// Whether the pod has every value that the manifest changes. Admission may have given it other values besides.
-fn has_values(adoption: &Adoption, pod: &PodView) -> bool {
+pub(super) fn has_values(adoption: &Adoption, pod: &PodView) -> bool {
     let Adoption { desired, previous, .. } = adoption;
     let (old, new) = if adoption.is_undo { (desired, previous) } else { (previous, desired) };
     new.iter().all(|(name, block)| {

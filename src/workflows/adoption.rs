@@ -1,0 +1,72 @@
+//! The preflight of an adoption, which gives a starting pod some time. `adopt` and `commit --drop-blocked` share it.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::cli::session::Session;
+use crate::cli::ui::streams::inform;
+use crate::clock::Clock as _;
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::{AdoptionError, PreflightError};
+use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::core::rollout::final_check::Live;
+use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
+use crate::engine::preflight::PreflightFailure;
+
+/// For all workloads of a command together, and at most `--hold-timeout`.
+const MAX_WAIT: Duration = Duration::from_mins(2);
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) struct AdoptionPreflight {
+    options: AdoptOptions,
+    selected: Selected,
+    /// Set once the first workload waits.
+    deadline: OnceLock<Instant>,
+}
+
+impl AdoptionPreflight {
+    pub(crate) const fn new(options: AdoptOptions, selected: Selected) -> Self {
+        Self { options, selected, deadline: OnceLock::new() }
+    }
+
+    /// Asks the `snapshot`, and after a wait the `live` session. `left_out` has values that the manifest lacks.
+    pub(crate) async fn check(
+        &self,
+        snapshot: &Session,
+        live: &Session,
+        workload: &WorkloadRef,
+        left_out: &ContainerResources,
+    ) -> Result<AdoptionCheck, PreflightFailure> {
+        let first =
+            Box::pin(snapshot.preflight().check_adoption(workload, self.options, self.selected, left_out)).await;
+        let Err(PreflightFailure::Refused(PreflightError::Adoption(error))) = &first else { return first };
+        if !matches!(**error, AdoptionError::PodNotReady { has_values: false, .. }) {
+            return first;
+        }
+
+        Box::pin(self.await_starting_pods(live, workload)).await?;
+        Box::pin(live.preflight().check_adoption(workload, self.options, self.selected, left_out)).await
+    }
+
+    async fn await_starting_pods(&self, live: &Session, reference: &WorkloadRef) -> Result<(), PreflightFailure> {
+        let patience = self.options.hold_timeout.map_or(MAX_WAIT, |timeout| timeout.min(MAX_WAIT));
+        let deadline = *self.deadline.get_or_init(|| Instant::now() + patience);
+        let Some(workload) = live.cluster.workload(reference).await? else { return Ok(()) };
+
+        let mut has_said_so = false;
+        while Instant::now() < deadline {
+            let pods = live.cluster.pods(&workload).await?.pods;
+            let Some(pod) = Live::of(&workload, pods.iter(), live.clock.now()).starting_pod() else { break };
+            if !std::mem::replace(&mut has_said_so, true) {
+                let limit = humantime::format_duration(patience);
+                inform(&[format!("{}: waiting up to {limit} for pod {} to start", reference.label(true), pod.name)]);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
