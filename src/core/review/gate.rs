@@ -103,6 +103,9 @@ impl Gate {
             warnings.push(format!("the template already has {values}, which no canary has validated"));
         }
         warnings.extend(review.not_held.iter().map(|reason| format!("{effect}: {reason}")));
+        if let Some(condition) = &review.hold_doubt {
+            warnings.push(format!("with read-only access, kapr cannot tell whether it keeps its pods: {condition}"));
+        }
         if let Some(pinned) = &review.pinned {
             warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing"));
         }

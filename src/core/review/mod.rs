@@ -78,6 +78,8 @@ pub(crate) struct Review {
     pub other_changes: Vec<OtherChange>,
     /// Why the merge goes ahead without a hold, and so replaces the pods.
     pub not_held: Option<String>,
+    /// What a hold depends on, if that cannot be checked.
+    hold_doubt: Option<String>,
     checkout: Checkout,
     pinned: Option<String>,
     /// `None` for an object that is new or goes away.
@@ -113,6 +115,8 @@ pub(crate) enum HoldObstacle {
     Lasting(String),
     /// The merge has to wait for its end.
     Passing(String),
+    /// It depends on this, which the user cannot see.
+    Unknown(String),
 }
 
 impl Review {
@@ -129,6 +133,7 @@ impl Review {
             pin_violations: Vec::new(),
             other_changes: Vec::new(),
             not_held: None,
+            hold_doubt: None,
             checkout: Checkout::default(),
             pinned: None,
             new_pods: Some(NewPods::Replaced),
@@ -298,8 +303,10 @@ impl Review {
         } else if let Some(HoldObstacle::Passing(reason)) = &obstacle {
             self.decision = Decision::Refused(Objection::NotHeldNow(reason.clone()));
         }
-        if let Some(HoldObstacle::Lasting(reason)) = obstacle {
-            self.not_held = Some(reason);
+        match obstacle {
+            Some(HoldObstacle::Lasting(reason)) => self.not_held = Some(reason),
+            Some(HoldObstacle::Unknown(condition)) => self.hold_doubt = Some(condition),
+            Some(HoldObstacle::Passing(_)) | None => {}
         }
         self
     }

@@ -30,6 +30,14 @@ pub(super) async fn obstacle(
         return Ok(None);
     }
     let snapshot = session.cluster.snapshot_for_manifest(&workload.reference).await?;
+    // A user who may not adopt at all is not the one whose permissions will count.
+    if matches!(gate, Gate::Rollout { .. })
+        && let Some(problem) = snapshot.as_ref().and_then(|live| live.daemon_set.access_problem.as_ref())
+        && session.preflight().require_adopt_permissions(&workload.reference).await.is_err()
+    {
+        return Ok(Some(HoldObstacle::Unknown(format!("the user who runs `adopt` {problem}"))));
+    }
+
     let reason =
         snapshot.as_ref().and_then(|live| never_held(live).or_else(|| live.unexpected_unit(manifest, &review.changes)));
     if let Some(reason) = reason {
