@@ -21,10 +21,13 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::status::report::{Prices, RequestsChange};
 
 /// In bytes, for the lines of all sections. GitHub takes 65,536 characters, and a script adds some.
-const BUDGET: usize = 52_000;
+const BUDGET: usize = 56_000;
 
 /// What a long section leaves to each later one.
 const RESERVE: usize = 5_000;
+
+/// Room for the heading of a section, and for its note.
+const FRAME: usize = 300;
 
 /// The most workloads that one item names.
 const MAX_SUBJECTS: usize = 20;
@@ -45,6 +48,8 @@ pub(crate) struct Section {
     is_folded: bool,
     /// Paragraphs after its lines.
     afterword: String,
+    /// How much of it the earlier sections leave room for.
+    reserve: usize,
 }
 
 struct Item {
@@ -71,7 +76,15 @@ impl Section {
     }
 
     pub(crate) const fn table(title: &'static str, columns: &'static [&'static str]) -> Self {
-        Self { title, columns, rows: Vec::new(), items: Vec::new(), is_folded: false, afterword: String::new() }
+        Self {
+            title,
+            columns,
+            rows: Vec::new(),
+            items: Vec::new(),
+            is_folded: false,
+            afterword: String::new(),
+            reserve: RESERVE,
+        }
     }
 
     pub(crate) const fn values() -> Self {
@@ -108,7 +121,6 @@ impl Section {
 
     pub(crate) fn value(&mut self, row: &ValueRow<'_>) {
         let key = row.key;
-        let amount = |amount: Option<u64>| amount.map_or_else(|| "none".to_owned(), |amount| key.exact(amount));
         let step = if key.is_cpu() { 1 } else { 1 << 20 };
         let usage = |amount: Option<u64>| {
             amount.map_or_else(|| "-".to_owned(), |one| key.display(one.div_ceil(step).saturating_mul(step)))
@@ -117,8 +129,8 @@ impl Section {
         let cells = [
             row.workload,
             &value,
-            &amount(row.old),
-            &amount(row.new),
+            &amount(key, row.old),
+            &amount(key, row.new),
             &usage(row.p95),
             &usage(row.peak),
             &prose(row.reason),
@@ -133,6 +145,10 @@ impl Section {
 
     fn size(&self) -> usize {
         self.lines().iter().map(String::len).sum()
+    }
+
+    fn reserved(&self) -> usize {
+        if self.size() == 0 { 0 } else { self.size().min(self.reserve) + self.afterword.len() + FRAME }
     }
 
     /// Writes lines until `out` has `limit` bytes.
@@ -152,7 +168,7 @@ impl Section {
             let _ = writeln!(out, "| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
         }
         for (index, line) in lines.iter().enumerate() {
-            if out.len() + line.len() > limit {
+            if out.len() + line.len() + self.afterword.len() > limit {
                 let left_out = lines.len() - index;
                 let _ = writeln!(
                     out,
@@ -171,14 +187,16 @@ impl Section {
 }
 
 pub(crate) fn document(headline: String, sections: &[Section]) -> String {
-    /// Room for the heading of a section, and for its note.
-    const FRAME: usize = 300;
     let mut out = headline;
     for (index, section) in sections.iter().enumerate().filter(|(_, section)| section.size() > 0) {
-        let reserved = sections[index + 1..].iter().map(|later| later.size().min(RESERVE) + FRAME).sum::<usize>();
+        let reserved = sections[index + 1..].iter().map(Section::reserved).sum::<usize>();
         section.write(&mut out, BUDGET.saturating_sub(reserved));
     }
     out
+}
+
+fn amount(key: ResourceKey, amount: Option<u64>) -> String {
+    amount.map_or_else(|| "none".to_owned(), |amount| key.exact(amount))
 }
 
 /// The first paragraph.

@@ -1,14 +1,15 @@
 //! The part of a pull request's text that each owner reads: the totals and the values of one namespace.
+//!
+//! If the values do not fit with their usage and reasons, each container gets one row with only its amounts. If they
+//! still do not fit, every namespace keeps its row in the totals, and the text gives the command for its values.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
-use super::{Section, code};
+use super::{FRAME, Section, ValueRow, amount, code};
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::report::RequestsChange;
 use crate::render::term::text::plural;
-
-/// In bytes, for the values of one namespace.
-const MAX_VALUES: usize = 20_000;
 
 #[derive(Default)]
 pub(super) struct Namespaces(BTreeMap<String, Namespace>);
@@ -16,7 +17,45 @@ pub(super) struct Namespaces(BTreeMap<String, Namespace>);
 pub(super) struct Namespace {
     pub workloads: usize,
     pub change: RequestsChange,
-    pub values: Section,
+    values: Section,
+    /// By workload and container.
+    amounts: BTreeMap<String, BTreeMap<ResourceKey, String>>,
+}
+
+impl Namespace {
+    pub(super) fn add(&mut self, row: &ValueRow<'_>) {
+        self.values.value(row);
+
+        let container = row.container.map(|name| format!(" {}", code(name))).unwrap_or_default();
+        let change = format!("{}→{}", amount(row.key, row.old), amount(row.key, row.new));
+        self.amounts.entry(format!("{}{container}", row.workload)).or_default().insert(row.key, change);
+    }
+
+    fn title(&self, name: &str) -> String {
+        // A summary is HTML, and a rendered manifest may have any text as its namespace.
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "?");
+        format!("<code>{name}</code>: {}", plural(self.values.rows.len(), "value"))
+    }
+
+    fn in_full(&self, name: &str) -> String {
+        let mut folded = String::new();
+        self.values.write_as(&self.title(name), &mut folded, usize::MAX);
+        folded
+    }
+
+    fn in_brief(&self, name: &str) -> String {
+        let mut keys = ResourceKey::ALL.to_vec();
+        keys.retain(|key| self.amounts.values().any(|changes| changes.contains_key(key)));
+        let header = keys.iter().map(ToString::to_string).collect::<Vec<_>>().join("|");
+
+        let mut folded = format!("\n<details><summary>{}</summary>\n\n", self.title(name));
+        let _ = writeln!(folded, "|Workload|{header}|\n|-|{}", "-|".repeat(keys.len()));
+        for (subject, changes) in &self.amounts {
+            let cells = keys.iter().map(|key| changes.get(key).map_or("", String::as_str));
+            let _ = writeln!(folded, "|{subject}|{}|", cells.collect::<Vec<_>>().join("|"));
+        }
+        folded + "\n</details>\n"
+    }
 }
 
 impl Namespaces {
@@ -25,6 +64,7 @@ impl Namespaces {
             workloads: 0,
             change: RequestsChange::default(),
             values: Section { is_folded: true, ..Section::values() },
+            amounts: BTreeMap::new(),
         })
     }
 
@@ -32,58 +72,88 @@ impl Namespaces {
         self.0.len() > 1
     }
 
-    pub(super) fn table(&self) -> Section {
-        let mut table = Section::table("Namespaces", &["Namespace", "Workloads", "CPU requests", "Memory requests"]);
+    /// The totals and the values, in at most `room` bytes. `details` is the command that describes one namespace.
+    pub(super) fn sections(&self, room: usize, details: &str, afterword: &str) -> [Section; 2] {
+        let table = self.table(&["Namespace", "Workloads", "CPU requests", "Memory requests"]);
+        let full = self.values(Namespace::in_full, afterword.to_owned());
+        if table.reserved() + full.reserved() <= room {
+            return [table, full];
+        }
+
+        let note = format!("\nFor all values of a namespace, with their usage and reasons, run `{details}`.\n");
+        let mut brief = self.values(Namespace::in_brief, note + afterword);
+        if table.reserved() + brief.reserved() <= room {
+            return [table, brief];
+        }
+
+        let table = Section { reserve: room, ..self.table(&["Namespace", "Workloads"]) };
+        let mut left = room.saturating_sub(table.reserved() + brief.afterword.len() + 2 * FRAME);
+        let total = brief.rows.len();
+        brief.rows.retain(|folded| left.checked_sub(folded.len()).inspect(|rest| left = *rest).is_some());
+        let left_out = total - brief.rows.len();
+        if left_out > 0 {
+            let of_total = plural(total, "namespace");
+            brief.rows.push(format!("\n**Left out for length: the values of {left_out} of {of_total}.**\n"));
+        }
+        [table, brief]
+    }
+
+    fn table(&self, columns: &'static [&'static str]) -> Section {
+        let mut table = Section { reserve: usize::MAX, ..Section::table("Namespaces", columns) };
         for (name, Namespace { workloads, change, .. }) in &self.0 {
             let [cpu, memory] = ResourceKey::REQUESTS.map(|key| super::changed_amount(change, key));
             let cells = [cpu, memory].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-            table.row(&[&code(name), &workloads.to_string(), &cells[0], &cells[1]]);
+            table.row(&[code(name).as_str(), &workloads.to_string(), &cells[0], &cells[1]][..columns.len()]);
         }
         table
     }
 
     /// Each of its rows is the folded table of one namespace.
-    pub(super) fn values(&self, afterword: String) -> Section {
-        let mut section = Section { afterword, ..Section::list("Values") };
-        for (name, namespace) in self.0.iter().filter(|(_, namespace)| namespace.values.size() > 0) {
-            // A summary is HTML, and a rendered manifest may have any text as its namespace.
-            let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "?");
-            let title = format!("<code>{name}</code>: {}", plural(namespace.values.rows.len(), "value"));
-            let mut folded = String::new();
-            namespace.values.write_as(&title, &mut folded, MAX_VALUES);
-            section.rows.push(folded);
-        }
-        section
+    fn values(&self, fold: fn(&Namespace, &str) -> String, afterword: String) -> Section {
+        let with_values = self.0.iter().filter(|(_, namespace)| !namespace.amounts.is_empty());
+        let rows = with_values.map(|(name, namespace)| fold(namespace, name)).collect();
+        Section { rows, afterword, reserve: usize::MAX, ..Section::list("Values") }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ValueRow, document};
+    use rstest::rstest;
+
+    use super::super::{BUDGET, document};
     use super::*;
 
-    #[test]
-    fn a_large_cluster_keeps_its_risks_and_closes_every_fold() {
+    fn text(workloads: usize, teams: usize) -> String {
         let mut namespaces = Namespaces::default();
-        let key = ResourceKey::RequestsCpu;
-        let row = ValueRow {
-            workload: "web",
-            container: None,
-            key,
-            old: None,
-            new: Some(50),
-            p95: None,
-            peak: None,
-            reason: "",
-        };
-        for number in 0..3000 {
-            namespaces.get(&format!("team-{}", number % 300)).values.value(&row);
-        }
         let mut risks = Section::list("Risks");
-        risks.add("api", ["it was killed"]);
+        for number in 0..workloads {
+            let workload = &code(&format!("deployment/checkout-{number}"));
+            risks.add(workload, [format!("it was killed {number} times")]);
+            for key in [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory] {
+                let unit = if key.is_cpu() { 1 } else { 1 << 20 };
+                let [old, new] = [Some(500 * unit), Some(230 * unit)];
+                let row = ValueRow { workload, container: None, key, old, new, p95: new, peak: new, reason: "usage" };
+                namespaces.get(&format!("team-{}", number % teams)).add(&row);
+            }
+        }
 
-        let text = document(String::new(), &[risks, namespaces.table(), namespaces.values(String::new())]);
-        assert!(text.len() < 58_000 && text.contains("it was killed") && text.contains("of 300 lines"));
+        let [table, values] = namespaces.sections(BUDGET - risks.reserved(), "DETAILS", "");
+        document(String::new(), &[risks, table, values])
+    }
+
+    #[rstest]
+    fn five_hundred_workloads_have_their_values(#[values(1, 2, 50)] teams: usize) {
+        let text = text(500, teams);
+        assert!(text.len() < 58_000);
+        assert_eq!(text.matches("|500m→230m|500Mi→230Mi|500Mi→230Mi|").count(), 500);
+    }
+
+    #[test]
+    fn in_a_larger_cluster_each_namespace_keeps_its_row() {
+        let text = text(1500, 700);
+        assert!(text.len() < 58_000 && text.contains("it was killed") && text.contains("of 700 namespaces"));
+        assert_eq!(text.matches("| `team-").count(), 700);
+        assert_eq!(text.matches("`DETAILS`").count(), 1);
         assert_eq!(text.matches("<details>").count(), text.matches("</details>").count());
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::namespaces::Namespaces;
-use super::{Section, ValueRow, changed_requests, code, document, prose, total};
+use super::{BUDGET, Section, ValueRow, changed_requests, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
@@ -37,6 +37,9 @@ const ADVICE: &str =
 const BRANCH_ADVICE: &str = "\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
     `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
     A merge without `kubectl kapr adopt` waits for no canary";
+
+const BRANCH_DETAILS: &str = "kubectl kapr plan -n NAMESPACE --from git --history 14d -o markdown";
+const FILE_DETAILS: &str = "kubectl kapr plan NAMESPACE/TYPE/NAME… -f FILE --history 14d -o markdown";
 
 /// A shorter history cannot show that a nightly peak recurs.
 const MIN_HISTORY: Duration = Duration::from_hours(48);
@@ -107,7 +110,7 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
-    text.into_document(prices)
+    text.into_document(prices, if branches.is_empty() { FILE_DETAILS } else { BRANCH_DETAILS })
 }
 
 fn advice(branches: &[BranchReview]) -> String {
@@ -132,7 +135,7 @@ fn name(object: &str, context: Option<&str>) -> String {
 }
 
 impl Text {
-    fn into_document(self, prices: Option<&Prices>) -> String {
+    fn into_document(self, prices: Option<&Prices>, details: &str) -> String {
         let Self {
             workloads,
             change,
@@ -157,8 +160,15 @@ impl Text {
         let of_jobs = changed_requests(&job_change).join(", ");
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
         let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
-        if namespaces.are_several() {
-            let (table, values) = (namespaces.table(), namespaces.values(values.afterword));
+        let later = [&refusals, &risks, &outcomes, &decisions, &runs, &reasons, &checks, &notes];
+        if namespaces.are_several() || values.size() + later.map(Section::reserved).iter().sum::<usize>() > BUDGET {
+            // The values come first. The other sections get what those leave, apart from their first lines.
+            let [refusals, risks] = [refusals, risks].map(|section| Section { reserve: 2_000, ..section });
+            let [outcomes, decisions] = [outcomes, decisions].map(|section| Section { reserve: 800, ..section });
+            let [runs, checks, notes] = [runs, checks, notes].map(|section| Section { reserve: 0, ..section });
+            let others = [&refusals, &risks, &outcomes, &decisions, &runs, &checks, &notes].map(Section::reserved);
+            let room = BUDGET - headline.len() - others.iter().sum::<usize>();
+            let [table, values] = namespaces.sections(room, details, &values.afterword);
             return document(headline, &[refusals, risks, table, values, outcomes, decisions, runs, checks, notes]);
         }
         document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
@@ -247,9 +257,10 @@ impl Text {
         namespace.change = namespace.change.plus(requests);
     }
 
-    fn add_value(&mut self, namespace: &str, row: &ValueRow<'_>) {
+    /// `short_name` is that of the workload within its namespace.
+    fn add_value(&mut self, namespace: &str, short_name: &str, row: &ValueRow<'_>) {
         self.values.value(row);
-        self.namespaces.get(namespace).values.value(row);
+        self.namespaces.get(namespace).add(&ValueRow { workload: short_name, ..*row });
         let container = row.container.map_or_else(String::new, |name| format!("{name} "));
         self.reasons.add(row.workload, [format!("{container}{}: {}", row.key, row.reason)]);
     }
@@ -310,6 +321,7 @@ impl Text {
             let reason = reason.unwrap_or(&default_reason);
             self.add_value(
                 namespace,
+                &self::name(&format!("{}/{}", object.kind.to_lowercase(), object.name), branch.context.as_deref()),
                 &ValueRow { old: before.amount(slot), new, reason, ..row(name, slot, after, usage) },
             );
         }
@@ -326,6 +338,7 @@ impl Text {
             if let Some(old) = current.rfind(|old| *old != new) {
                 self.add_value(
                     namespace,
+                    &self::name(&spec.recommendation.workload.to_string(), plan.context),
                     &ValueRow {
                         old,
                         new,
