@@ -210,7 +210,7 @@ impl Chooser<'_> {
         // Naming a workload takes up its reverted values again.
         let standing = present.standing.values();
         let values: ContainerResources =
-            values.settings().filter(|setting| !standing.has(setting) || !source.values.lost.is_empty()).collect();
+            values.settings().filter(|setting| !standing.has(setting) || self.args.selection.is_git()).collect();
         if values.is_empty() {
             return Ok(None);
         }

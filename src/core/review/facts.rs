@@ -48,7 +48,7 @@ impl BranchFacts<'_> {
         (!values.is_empty()).then_some(Objection::Stale(values))
     }
 
-    fn is_stale(&self, slot: &Slot) -> bool {
+    pub(super) fn is_stale(&self, slot: &Slot) -> bool {
         let base = self.branch.base.amount(slot);
         let known = [base, self.branch.head.amount(slot)];
         let in_template = self.workload.template.amount(slot);

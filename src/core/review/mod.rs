@@ -28,6 +28,7 @@
 
 pub(crate) mod choice;
 mod decision;
+mod dropping;
 mod facts;
 mod gate;
 pub(crate) mod history;
@@ -36,6 +37,7 @@ pub(crate) mod proposal;
 mod retraction;
 
 pub(crate) use self::decision::{Decision, Untested};
+pub(crate) use self::dropping::{Droppable, untestable_cuts};
 use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
@@ -80,6 +82,9 @@ pub(crate) struct Review {
     pub not_held: Option<String>,
     /// What a hold depends on, if that cannot be checked.
     hold_doubt: Option<String>,
+    pub droppable: Droppable,
+    /// The deployed branch, if its team has changed the values there.
+    overtaken_by: Option<String>,
     checkout: Checkout,
     pinned: Option<String>,
     /// `None` for an object that is new or goes away.
@@ -134,6 +139,8 @@ impl Review {
             other_changes: Vec::new(),
             not_held: None,
             hold_doubt: None,
+            droppable: Droppable::default(),
+            overtaken_by: None,
             checkout: Checkout::default(),
             pinned: None,
             new_pods: Some(NewPods::Replaced),
@@ -221,11 +228,7 @@ impl Review {
     ) -> Option<Self> {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let branch = &written.defaulted();
-        let mut other_changes = branch.other_changes.clone();
-        let is_new_to_template = |slot: &Slot| workload.template.amount(slot) != written.head.amount(slot);
-        if !branch.has_changes() && written.changed_slots().iter().any(is_new_to_template) {
-            other_changes.push("whether a request is written out".into());
-        }
+        let other_changes = other_changes(written, &workload.template);
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
         let facts = BranchFacts { branch, workload, record, standing: &standing };
         if !written.has_changes() {
@@ -265,6 +268,8 @@ impl Review {
             before: branch.base.clone(),
             after: branch.head.clone(),
             requests: facts.requests_change(),
+            droppable: facts.droppable(&changed),
+            overtaken_by: facts.overtaking_branch(&changed),
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
@@ -377,6 +382,15 @@ pub(crate) fn requests_change(before: &Resources, after: &Resources, pods: u64) 
         requests.combine(requests, |amount, _| amount.saturating_mul(pods))
     });
     RequestsChange { before, after, ..RequestsChange::default() }
+}
+
+fn other_changes(written: &BranchValues, template: &ContainerResources) -> Vec<OtherChange> {
+    let mut changes = written.other_changes.clone();
+    let is_new_to_template = |slot: &Slot| template.amount(slot) != written.head.amount(slot);
+    if !written.defaulted().has_changes() && written.changed_slots().iter().any(is_new_to_template) {
+        changes.push("whether a request is written out".into());
+    }
+    changes
 }
 
 /// The first that applies.

@@ -26,6 +26,7 @@ mod probe;
 mod renamed;
 mod risks;
 pub(crate) mod search;
+mod spelling;
 pub(crate) mod take_out;
 pub(crate) mod target;
 mod templates;

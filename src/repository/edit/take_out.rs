@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::search::Placement;
+use super::spelling;
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, Setting, Slot, format_values};
 use crate::manifest::inject::InjectedChange;
@@ -76,6 +77,11 @@ pub(crate) fn then_place(
     let desired = &lookup.desired.settings().filter(|one| !is_restored(one)).collect();
     let mut placement =
         place(Lookup { snapshot: Snapshot { edits: &last.edits, ..lookup.snapshot }, desired, ..lookup })?;
+    for (file, edited) in &mut placement.files {
+        if let Some((base, current)) = take_out.base_files.get(file).zip(lookup.snapshot.text(file)) {
+            *edited = spelling::as_in_base(base, &current, edited);
+        }
+    }
     for (file, text) in last.edits.iter().filter(|(file, text)| lookup.snapshot.edits.get(*file) != Some(text)) {
         placement.files.entry(file.clone()).or_insert_with(|| text.clone());
         placement.original_files.extend(lookup.snapshot.text(file).map(|text| (file.clone(), text.into_owned())));

@@ -118,7 +118,7 @@ const NO_LIMIT: &str = "requests.cpu=50m,requests.memory=32Mi";
 #[case(Review::outside_selection(), "OutsideSelection NotSelected", "pass pass pass pass pass")]
 #[case(cut(&["denied cpu=50m"]), "Refused Rejected", "no no no no take-out")]
 #[case(review(&branch("cpu=50m"), "cpu=300m", &[]), "Refused Stale", "no no no no pass")]
-#[case(with(|one| one.deployed = whole("cpu=300m"), "cpu=50m", VALIDATED), "Refused Stale", "no no no no pass")]
+#[case(with(|one| one.deployed = whole("cpu=300m"), "cpu=50m", VALIDATED), "Refused Stale", "no no no no take-out")]
 #[case(cut(&["validated mem=256Mi"]), "Refused NotOnBranch", "no no no no pass")]
 #[case(review(&branch("mem=16Mi"), "", &[]), "Refused RequestAboveLimit", "no no no no pass")]
 #[case(edited_upstream("cpu=50m", "cpu=60m"), "Refused ReplacedUpstream", "no no no no pass")]

@@ -1,0 +1,78 @@
+//! Which values may be left out of a branch, so that the other workloads can be merged.
+
+use std::collections::BTreeSet;
+
+use super::facts::BranchFacts;
+use super::{Review, Untested};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::branch::values::BranchValues;
+use crate::core::record::journal::Record;
+use crate::core::record::standing::{Direction, lowered};
+
+/// What taking a workload out of its branch means.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Droppable {
+    /// Those of HEAD, and those of the merge base that HEAD removes.
+    pub values: ContainerResources,
+    /// Another of its values undoes a decrease, and stays. The pods may be unwell until that is merged.
+    pub keeps_undo: bool,
+}
+
+impl BranchFacts<'_> {
+    pub(super) fn droppable(&self, changed: &BTreeSet<Slot>) -> Droppable {
+        let all = self.branch.base.settings().chain(self.branch.head.settings());
+        Droppable {
+            values: all.filter(|one| changed.contains(&one.slot) && !self.undoes_decrease(&one.slot)).collect(),
+            keeps_undo: changed.iter().any(|slot| self.undoes_decrease(slot)),
+        }
+    }
+
+    /// Whether the branch returns to at least the amount before a decrease, which no hotfix has replaced.
+    fn undoes_decrease(&self, slot: &Slot) -> bool {
+        let old = self.branch.base.amount(slot);
+        let new = self.branch.head.amount(slot);
+        if Direction::of(slot.key, old, new) != Direction::Raise || self.is_stale(slot) {
+            return false;
+        }
+
+        let is_restored =
+            self.standing.all_restored().is_some_and(|restored| new.is_some() && restored.values.amount(slot) == new);
+        let timeline = self.standing.timelines.iter().find(|timeline| timeline.slot == *slot);
+        let cuts = timeline.zip(old).map(|(timeline, amount)| timeline.cuts_to(amount)).unwrap_or_default();
+        is_restored || cuts.iter().any(|cut| Direction::of(slot.key, cut.old, new) != Direction::Cut)
+    }
+
+    /// The deployed branch, if it has changed one of the same values, or another one where the merge has a conflict. Git
+    /// cannot merge changes of neighboring lines.
+    pub(super) fn overtaking_branch(&self, changed: &BTreeSet<Slot>) -> Option<String> {
+        let BranchValues { base, head, deployed, merged, deployed_branch, .. } = self.branch;
+        let slots = base.settings().chain(deployed.settings()).map(|setting| setting.slot);
+        let mut of_team = slots.filter(|slot| ![base.amount(slot), head.amount(slot)].contains(&deployed.amount(slot)));
+        of_team.any(|slot| changed.contains(&slot) || merged.is_none()).then(|| deployed_branch.clone())
+    }
+}
+
+/// The decreases among proposed `values` for which `--require-canary` would refuse a branch.
+pub(crate) fn untestable_cuts(
+    values: &ContainerResources,
+    workload: &WorkloadView,
+    pods: &[PodView],
+    record: &Record,
+) -> ContainerResources {
+    let template = &workload.template;
+    if !workload.reference.kind.rolls_out_template() || workload.owner().is_some() {
+        return lowered(values, [template]);
+    }
+
+    let head = template.settings().chain(values.settings()).collect();
+    let branch = BranchValues { base: template.clone(), deployed: template.clone(), head, ..BranchValues::default() };
+    let mut cuts = ContainerResources::new();
+    for untested in Review::of(&branch, workload, pods, record).into_iter().flat_map(|review| review.untested) {
+        if let Untested::NoPods(some) | Untested::NotInPlace { values: some, .. } = untested {
+            lowered(&some, [template]).settings().filter(|cut| values.has(cut)).for_each(|cut| cuts.set(cut));
+        }
+    }
+    cuts
+}
