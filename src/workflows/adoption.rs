@@ -17,7 +17,7 @@ use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 
 /// For all workloads of a command together, and at most `--hold-timeout`.
-const MAX_WAIT: Duration = Duration::from_mins(2);
+pub(crate) const MAX_WAIT: Duration = Duration::from_mins(2);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 

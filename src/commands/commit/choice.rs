@@ -20,6 +20,7 @@ use crate::repository::Placement;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::workflows::branch::BranchReader;
+use crate::workflows::branch::blocked::Blocked;
 use crate::workflows::planner::{Planner, Refusal};
 use crate::workflows::validated_values::{WorkloadState, recommendation_of};
 
@@ -55,6 +56,8 @@ pub(super) struct Chooser<'a> {
     pub planner: &'a Planner,
     pub reader: &'a BranchReader,
     pub signals: &'a Signals,
+    /// Empty without `--drop-blocked`.
+    pub blocked: &'a Blocked,
 }
 
 impl Chooser<'_> {

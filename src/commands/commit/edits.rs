@@ -237,7 +237,7 @@ impl<'a> Planning<'a> {
                 present.warn(present.standing.notes());
             }
             report(&workload_label(workload), item);
-            edits.refused.extend(item.left_out.iter().map(|error| Refused::partly(workload, error)));
+            edits.refused.extend(item.left_out.iter().map(|error| Refused::partly(workload, &error.clone().into())));
         }
 
         for (WorkloadState { reference, .. }, no_edit) in self.others {

@@ -1,6 +1,7 @@
 //! `kubectl kapr commit`: writes validated or proposed values to the manifests in a git work tree, one commit per workload.
 
 mod admission;
+mod blocked;
 mod choice;
 mod edits;
 mod history;
@@ -14,6 +15,7 @@ mod selection;
 mod shared;
 mod stale_clone;
 mod take_out;
+mod untestable;
 mod write;
 
 use std::collections::BTreeSet;
@@ -46,6 +48,7 @@ use crate::render::term::text::plural;
 use crate::repository::git::Git;
 use crate::repository::{PlacementOptions, Tools};
 use crate::workflows::branch::BranchReader;
+use crate::workflows::branch::blocked::{Blocked, find as find_blocked};
 use crate::workflows::planner::Planner;
 use crate::workflows::records::none_recorded;
 use crate::workflows::renderers::tools_for;
@@ -86,6 +89,14 @@ pub struct CommitArgs {
     /// With -f, also write the values of KRR or a VPA that only new pods can get; they get no canary
     #[arg(long, requires = "filename")]
     pub all_values: bool,
+    /// With --from git: also take out every workload for which adopt would refuse the merge
+    ///
+    /// Their values are not denied, so they can be proposed again. A value that undoes a decrease stays.
+    #[arg(long, requires = "from")]
+    pub drop_blocked: bool,
+    /// With -f or --drop-blocked: leave out the decreases that no canary can test
+    #[arg(long)]
+    pub require_canary: bool,
     /// Refuse an edit that rendering cannot verify or admission rejects
     #[arg(long)]
     pub strict: bool,
@@ -118,9 +129,9 @@ pub struct CommitArgs {
     pub yes: bool,
 }
 
-pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<CommandOutcome> {
-    formats::validate(&session.output.output, "commit")?;
-    let session = &session.snapshot();
+pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<CommandOutcome> {
+    formats::validate(&live.output.output, "commit")?;
+    let session = &live.snapshot();
     let require_one = |workloads: usize| match (&args.values_file, workloads) {
         (None, _) | (_, 1) => Ok(()),
         _ => Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME")),
@@ -132,19 +143,20 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
-    let proposed =
+    let mut proposed =
         if args.selection.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
     proposed.iter().try_for_each(|proposed| require_one(proposed.loaded.len()))?;
-    let selecting = async {
-        match &proposed {
-            Some(proposed) => Box::pin(select_proposed(args, session, proposed)).await,
-            None => Box::pin(select(args, session)).await,
-        }
-    };
+    let mut blocked = Blocked::default();
+    if args.drop_blocked {
+        let git_args = args.git_args();
+        let finding = Box::pin(find_blocked(&args.selection, &git_args, live, args.allow_unhealthy));
+        blocked = during(session.mode(), "checking the merge", None, finding).await?;
+    }
+    let selecting = Box::pin(select_any(args, session, proposed.as_mut(), &blocked));
     let Selection { selected, refused: unread, is_partial } =
-        during(session.mode(), "reading records", None, Box::pin(selecting)).await?;
-    if selected.is_empty() && !unread.is_empty() {
-        output::print(session, &git, &[], &unread, String::new)?;
+        during(session.mode(), "reading records", None, selecting).await?;
+    if selected.is_empty() && !unread.is_empty() && !args.drop_blocked {
+        output::print(session, &git, &[], &unread, None, String::new)?;
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..tools_for(session).await };
@@ -155,7 +167,8 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
     let opening = Planner::open(session, &git, options, tools.clone(), &signals);
     let planner = during(session.mode(), "reading the repository", None, opening).await?;
     let planner = if proposed.is_some() { planner.following_operators() } else { planner };
-    let chooser = Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals };
+    let chooser =
+        Chooser { args, session, git: &git, planner: &planner, reader: &reader, signals: &signals, blocked: &blocked };
     let tally = Tally::new(selected.len());
     let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
     let edits = tally.during(session, &tools, planning).await?;
@@ -168,6 +181,24 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult<C
     Ok(outcome.partial_if(is_partial))
 }
 
+async fn select_any(
+    args: &CommitArgs,
+    session: &Session,
+    proposed: Option<&mut Proposed>,
+    blocked: &Blocked,
+) -> CommandResult<Selection> {
+    if args.drop_blocked {
+        return Box::pin(blocked::select_blocked(args, session, blocked)).await;
+    }
+    let Some(proposed) = proposed else { return Box::pin(select(args, session)).await };
+
+    let mut selection = Box::pin(select_proposed(args, session, proposed)).await?;
+    if args.require_canary {
+        untestable::leave_out(proposed, &mut selection)?;
+    }
+    Ok(selection)
+}
+
 /// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
 async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> CommandResult<CommandOutcome> {
     let Chooser { args, session, git, .. } = *chooser;
@@ -176,7 +207,9 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     let has_left_out = some_not_planned || !unread.is_empty();
     let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
 
-    if args.selection.from.is_some() && items.is_empty() && !some_not_planned {
+    if args.drop_blocked && items.is_empty() && !has_left_out {
+        write_stderr("nothing to commit: no workload of the branch is blocked\n");
+    } else if args.selection.from.is_some() && !args.drop_blocked && items.is_empty() && !some_not_planned {
         write_stderr("nothing to commit: the branch has no rejected values\n");
     }
     warn_if_shallow(chooser, &items).await;
@@ -184,17 +217,16 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     output::note_schemas(&items);
     output::note_operators(&items);
     if items.is_empty() && some_not_planned {
-        output::print(session, git, &items, &refused, String::new)?;
+        output::print(session, git, &items, &refused, None, String::new)?;
         write_stderr("nothing was committed: every workload with values to commit was refused\n");
         return Ok(CommandOutcome::Refused);
     }
 
     let outcome = if args.dry_run {
-        output::print(session, git, &items, &refused, || output::diff(&items))?;
+        output::print(session, git, &items, &refused, None, || output::diff(&items))?;
         CommandOutcome::Previewed
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
-        output::print(session, git, &items, &refused, String::new)?;
-        suggest_deploy(chooser, &items).await;
+        Box::pin(report_unchanged(chooser, &items, &refused)).await?;
         CommandOutcome::NothingToDo
     } else if confirm_and_commit(chooser, &mut items, &refused).await? {
         CommandOutcome::Written
@@ -214,16 +246,22 @@ async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items
 }
 
 /// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
-async fn suggest_deploy(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
+async fn report_unchanged(chooser: &Chooser<'_>, items: &[CommitItem], refused: &[Refused]) -> CommandResult<()> {
+    let Chooser { args, session, git, .. } = *chooser;
     let checkout = Checkout::read_with_files(git, session, args, items).await;
     let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.git_flags.is_some();
     let waiting = items.iter().filter(|item| {
         (!item.is_adopted && is_reviewed(item)) || item.undo.as_ref().is_some_and(|undo| !undo.steps.is_empty())
     });
     let waiting = waiting.map(Committed::in_git).collect::<Vec<_>>();
-    if !waiting.is_empty() {
-        write_stderr(&admission::unless_objected(items, checkout.next_steps(&waiting)));
+    let has_steps = !waiting.is_empty() || args.selection.is_git();
+
+    let branch = if has_steps { Box::pin(chooser.whole_branch(&checkout, items)).await? } else { None };
+    output::print(session, git, items, refused, branch.as_ref(), String::new)?;
+    if has_steps {
+        write_stderr(&admission::unless_objected(items, checkout.steps_for(branch.as_ref(), &waiting, args)));
     }
+    Ok(())
 }
 
 /// Returns whether the user has agreed.
@@ -255,20 +293,26 @@ async fn confirm_and_commit(
             return Ok(false);
         }
     }
+    let mut branch = None;
     if args.no_commit {
         let command = chooser.stage_all(items).await?;
-        output::print(session, git, items, refused, String::new)?;
+        output::print(session, git, items, refused, None, String::new)?;
         crate::cli::ui::streams::write_stderr_verbatim(&format!(
             "the edits are staged; commit them first:\n  {command}\n"
         ));
     } else {
         let commit_result = Box::pin(chooser.commit_all(items)).await;
+        let state = match commit_result {
+            Ok(()) => Box::pin(chooser.whole_branch(&checkout, items)).await,
+            Err(error) => Err(error),
+        };
         // The commits that were made are listed even if a later one failed.
-        output::print(session, git, items, refused, || output::oneline_log(items, &args.subject_prefix))?;
-        commit_result?;
+        let known = state.as_ref().ok().and_then(Option::as_ref);
+        output::print(session, git, items, refused, known, || output::oneline_log(items, &args.subject_prefix))?;
+        branch = state?;
     }
     let committed = items.iter().filter_map(Committed::of).collect::<Vec<_>>();
-    write_stderr(&admission::unless_objected(items, checkout.next_steps(&committed)));
+    write_stderr(&admission::unless_objected(items, checkout.steps_for(branch.as_ref(), &committed, args)));
     Ok(true)
 }
 

@@ -23,6 +23,7 @@ use crate::render::term::text::{sanitize, wrap_hanging};
 use crate::repository::Placement;
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::git::Git;
+use crate::workflows::branch::state::BranchState;
 
 /// The most names in a note.
 const MAX_NAMES: usize = 4;
@@ -85,6 +86,7 @@ impl CommitItem {
             "unsyncedFiles": self.placement.unsynced,
             "commit": self.commit,
             "staged": self.is_staged,
+            "takenOutBecause": self.evidence.review.iter().flat_map(|review| &review.taken_out).collect::<Vec<_>>(),
         })
     }
 }
@@ -103,9 +105,14 @@ impl Refused {
         Self::new(workload, error).warned("is skipped")
     }
 
-    /// Like [`Self::skip`], for one container of a workload whose other values are committed.
-    pub(super) fn partly(workload: &WorkloadRef, error: &PlacementError) -> Self {
-        Self::new(workload, &error.clone().into()).warned("is partly skipped")
+    /// Like [`Self::skip`], for some values of a workload whose other values are committed.
+    pub(super) fn partly(workload: &WorkloadRef, error: &CommandError) -> Self {
+        Self::new(workload, error).warned("is partly skipped")
+    }
+
+    /// Like [`Self::skip`], for a workload that `--drop-blocked` leaves on the branch.
+    pub(super) fn kept(workload: &WorkloadRef, error: &CommandError) -> Self {
+        Self::new(workload, error).warned("still blocks the merge")
     }
 
     fn warned(self, what: &str) -> Self {
@@ -126,11 +133,16 @@ pub(crate) fn print(
     git: &Git,
     items: &[CommitItem],
     refused: &[Refused],
+    branch: Option<&BranchState>,
     text: impl FnOnce() -> String,
 ) -> CommandResult<()> {
     let value = || {
         let items = items.iter().map(CommitItem::json).collect::<Vec<_>>();
-        json!({"kind": "CommitList", "repository": git.root, "items": items, "refused": refused})
+        let mut list = json!({"kind": "CommitList", "repository": git.root, "items": items, "refused": refused});
+        if let Some(branch) = branch {
+            list["toRollBack"] = json!(branch.to_roll_back);
+        }
+        list
     };
     let text = document(&session.output.output, value)?.unwrap_or_else(text);
     print_text(&text)

@@ -3,6 +3,7 @@
 //! | command | the rejected values come from | the old ones come from |
 //! |---|---|---|
 //! | `commit` on a review branch | the gate, regardless of their author | the merge base |
+//! | `commit --drop-blocked` | the gate and the preflight of `adopt` | the merge base |
 //! | `commit -f`, which also works without a merge base | the trailers of its own commits | the values that stand, those trailers, or the template |
 
 use super::choice::{Choice, Chooser, evidence};
@@ -143,7 +144,10 @@ impl Chooser<'_> {
 
     /// Says why the values are taken out. Returns a planner that also removes the lines with which a branch has set them.
     pub(super) async fn take_out(&self, present: &WorkloadState, rejected: &Rejected) -> Planner {
-        present.warn(rejected.reasons.iter().map(|reason| format!("its proposed values are taken out: {reason}")));
+        let name = present.reference.label(self.args.selection.shows_namespaces());
+        for reason in &rejected.reasons {
+            self.session.warn(&[format!("{name}: its proposed values are taken out: {reason}")]);
+        }
         let Some(source) = &rejected.source else { return self.planner.clone() };
 
         let mut files = &source.files & &source.deployed.changed;
@@ -202,7 +206,11 @@ impl Chooser<'_> {
             Box::pin(self.reader.find_lost_increases(&present.reference, &running, &mut source)).await?;
         }
         let review = Review::of(&source.values, live, &present.pods, record);
-        let (values, reasons) = match review.map(|review| Gate::Commit.action(&review)) {
+        let dropped = self.blocked.workloads.get(&present.reference).map(|blocker| Action::TakeOut {
+            values: blocker.droppable.values.clone(),
+            reasons: vec![blocker.reason.clone()],
+        });
+        let (values, reasons) = match dropped.or_else(|| review.map(|review| Gate::Commit.action(&review))) {
             Some(Action::TakeOut { values, reasons }) => (values, reasons),
             Some(Action::Refuse(objection)) => return Err(objection.into_error(present.reference.clone()).into()),
             Some(Action::Pass | Action::RollOut | Action::Hold) | None => return Ok(None),

@@ -20,12 +20,21 @@ pub(crate) struct Droppable {
     pub keeps_undo: bool,
 }
 
+impl Droppable {
+    /// Every value that the branch changes.
+    pub(crate) fn all_of(branch: &BranchValues) -> Self {
+        let changed = branch.changed_slots();
+        let all = branch.base.settings().chain(branch.head.settings());
+        Self { values: all.filter(|one| changed.contains(&one.slot)).collect(), keeps_undo: false }
+    }
+}
+
 impl BranchFacts<'_> {
-    pub(super) fn droppable(&self, changed: &BTreeSet<Slot>) -> Droppable {
-        let all = self.branch.base.settings().chain(self.branch.head.settings());
+    pub(super) fn droppable(&self, written: &BranchValues) -> Droppable {
+        let all = Droppable::all_of(written).values;
         Droppable {
-            values: all.filter(|one| changed.contains(&one.slot) && !self.undoes_decrease(&one.slot)).collect(),
-            keeps_undo: changed.iter().any(|slot| self.undoes_decrease(slot)),
+            values: all.settings().filter(|one| !self.undoes_decrease(&one.slot)).collect(),
+            keeps_undo: all.settings().any(|one| self.undoes_decrease(&one.slot)),
         }
     }
 

@@ -23,6 +23,7 @@
 //! | changes the `resources` of an operator's custom resource | `CannotBeTested` |
 //! | is none of these | a warning lists it as not checked, and so does `notChecked` in JSON |
 
+pub(crate) mod blocked;
 mod deployed;
 pub(crate) mod file;
 pub(crate) mod forecast;
@@ -34,6 +35,7 @@ pub(crate) mod reader;
 pub(crate) mod rollout;
 pub(crate) mod runs;
 mod scope;
+pub(crate) mod state;
 mod survey;
 mod warnings;
 

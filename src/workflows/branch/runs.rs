@@ -9,6 +9,7 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::record::standing::is_on_pod;
 use crate::core::review::{OwnRuns, Undo, may_await_merge};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::reasons_in;
@@ -206,6 +207,29 @@ async fn read_for_rollback(reader: &BranchReader, workload: &WorkloadRef) -> Com
 }
 
 impl Survey {
+    /// The workloads whose values the branch no longer changes, and whose pods have a decrease from one of its runs.
+    pub(super) async fn abandoned_cuts(
+        &self,
+        session: &Session,
+        reader: &BranchReader,
+    ) -> CommandResult<Vec<WorkloadRef>> {
+        let mut records = self.records(session).await;
+        records.retain(|workload, record| self.leaves_values_of(workload) && may_await_merge(record));
+
+        let mut abandoned = Vec::new();
+        for present in WorkloadState::read_all(session, records).await? {
+            let Some(Finding { present, steps, .. }) = Box::pin(examine(reader, present)).await? else { continue };
+            let Some(run) = present.record.run.as_ref().filter(|_| steps.contains(&Undo::RollBack)) else { continue };
+            // A deploy may have replaced the pods since.
+            let is_on_pods =
+                run.started.target.settings().any(|value| present.pods.iter().any(|pod| is_on_pod(pod, &value)));
+            if is_on_pods || !run.is_ended() {
+                abandoned.push(present.reference);
+            }
+        }
+        Ok(abandoned)
+    }
+
     /// The decisions, with all that a reviewer needs besides.
     pub(super) async fn for_reviewer(&self, session: &Session, git: &Git, head: &str) -> CommandResult<BranchReview> {
         let mut review = BranchReview { warnings: self.branch_warnings(session, git, head).await?, ..self.decisions() };

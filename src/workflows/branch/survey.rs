@@ -59,7 +59,7 @@ pub(crate) struct Survey {
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
     /// The sources of `CronJob`s and custom resources that the branch touches.
-    other_sources: Vec<OtherSource>,
+    pub(super) other_sources: Vec<OtherSource>,
     /// The other objects that the merge changes.
     pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
     /// Those of which everything is selected, and so also the objects of other kinds.
@@ -378,7 +378,7 @@ impl Survey {
     }
 
     /// The decisions on the objects that are none of the workloads.
-    fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
+    pub(super) fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
         self.outside.iter().map(|(object, change)| {
             let RenderedObject { kind, namespace, name, source, owner } = object.clone();
             let whole = &self.whole_namespaces;

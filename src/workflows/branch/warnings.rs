@@ -120,16 +120,17 @@ impl Survey {
         Ok(warnings)
     }
 
+    /// Whether the repository has the workload, and the branch changes none of its values.
+    pub(super) fn leaves_values_of(&self, workload: &WorkloadRef) -> bool {
+        let mut unchanged = self.touched.iter().filter(|touched| !touched.source.values.has_changes());
+        self.untouched.contains(workload) || unchanged.any(|touched| touched.workload == *workload)
+    }
+
     /// The workloads that this branch does not change, but whose last run came from a branch and is not deployed.
     pub(super) async fn waiting(&self, session: &Session) -> CommandResult<Vec<Waiting>> {
-        let is_unchanged = |workload: &WorkloadRef| {
-            let has_no_changes =
-                |touched: &Touched| touched.workload == *workload && !touched.source.values.has_changes();
-            self.untouched.contains(workload) || self.touched.iter().any(has_no_changes)
-        };
         let mut records = self.records(session).await;
         records.retain(|workload, record| {
-            is_unchanged(workload) && record.all_runs().iter().any(|run| run.started.is_from_git())
+            self.leaves_values_of(workload) && record.all_runs().iter().any(|run| run.started.is_from_git())
         });
 
         let mut waiting = Vec::new();

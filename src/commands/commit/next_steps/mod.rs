@@ -5,6 +5,8 @@
 //! needs a merge base with the deployed branch, and no `--file`. Otherwise it repeats `-f`, or gives the values with
 //! `--set` if they came from standard input or a URL.
 
+mod branch;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -139,11 +141,20 @@ impl Checkout {
             && let Some(base) = checkout.base_branch(items)
             && git.shares_history_with(&checkout.remote, base).await
         {
-            let is_outside = !checkout.current_dir.starts_with(&checkout.root);
-            let repo = if is_outside { format!(" --repo {}", checkout.shell_path("")) } else { String::new() };
-            checkout.git_flags = Some(repo + if args.offline { " --offline" } else { "" });
+            checkout.git_flags = Some(checkout.read_flags(args));
         }
         checkout
+    }
+
+    /// The flags with which `--from git` reads this work tree.
+    fn read_flags(&self, args: &CommitArgs) -> String {
+        let is_outside = !self.current_dir.starts_with(&self.root);
+        let repo = if is_outside { format!(" --repo {}", self.shell_path("")) } else { String::new() };
+        repo + if args.offline { " --offline" } else { "" }
+    }
+
+    fn git(&self) -> String {
+        if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) }
     }
 
     /// The deployed branch of all of the workloads, unless it is the current one.
@@ -193,7 +204,8 @@ impl Checkout {
             (None, Some(rollout)) => rollout.clone(),
             (None, None) => Suggestion::kapr("rollout").on(workload).with_flags(&format_set_flags(values)),
         });
-        let lines = rollouts.map(|rollout| self.flags.show(rollout.with_flags(" --verify")));
+        let checks = if items.len() > 1 && self.git_flags.is_some() { " --verify --keep-going" } else { " --verify" };
+        let lines = rollouts.map(|rollout| self.flags.show(rollout.with_flags(checks)));
         lines.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
@@ -210,7 +222,10 @@ impl Checkout {
     }
 
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
-        let mut steps = self.deploy_steps(items);
+        self.with_evictions(self.deploy_steps(items), items)
+    }
+
+    fn with_evictions(&self, mut steps: Vec<String>, items: &[Committed<'_>]) -> String {
         let evictions = items.iter().filter_map(|item| item.eviction.clone()).collect::<Vec<_>>();
         if !evictions.is_empty() {
             steps.push("After the deploy, move the pods that do not fit. They need a node with room:".to_owned());
@@ -226,8 +241,7 @@ impl Checkout {
             steps.extend(self.direct_steps(items.iter().filter(|item| item.awaits_deploy())));
             return steps;
         }
-        let git =
-            if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) };
+        let git = self.git();
         let Some(branch) = self.deployed_branch(items.iter().map(|item| item.deploy)) else {
             return self.pull_request_steps(items, &git);
         };

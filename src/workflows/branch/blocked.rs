@@ -1,0 +1,108 @@
+//! The workloads for which `adopt --from git` would refuse the branch: by its gate, or by the preflight of their hold.
+
+use std::collections::BTreeMap;
+
+use super::Survey;
+use crate::cli::args::git::GitArgs;
+use crate::cli::args::selection::SelectionArgs;
+use crate::cli::session::{Session, read_concurrently};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::review::{Action, Droppable, Gate};
+use crate::core::rollout::adopt::options::AdoptOptions;
+use crate::engine::adopt::preflight::Selected;
+use crate::engine::preflight::PreflightFailure;
+use crate::error::{CommandError, CommandResult};
+use crate::workflows::adoption::{AdoptionPreflight, MAX_WAIT};
+
+#[derive(Default)]
+pub(crate) struct Blocked {
+    pub workloads: BTreeMap<WorkloadRef, Blocker>,
+    /// The branch would change nothing without them.
+    pub are_all: bool,
+    /// A namespace that the branch may change could not be read.
+    pub is_partial: bool,
+}
+
+pub(crate) struct Blocker {
+    pub reason: String,
+    pub droppable: Droppable,
+}
+
+/// `live` must be no snapshot, because a starting pod gets time to become ready.
+pub(crate) async fn find(
+    selection: &SelectionArgs,
+    args: &GitArgs,
+    live: &Session,
+    allow_unhealthy: bool,
+) -> CommandResult<Blocked> {
+    let session = &live.read_only_snapshot();
+    let (git, reader) = args.open(session).await?;
+    let mut survey = Survey::new(Gate::Merge { require_canary: args.require_canary }, allow_unhealthy);
+    Box::pin(survey.read_selection(selection, session, &git, &reader)).await?;
+    survey.deployed.iter().try_for_each(|deployed| require_open_branch(deployed.checkout))?;
+
+    let options = AdoptOptions { hold_timeout: Some(MAX_WAIT), allow_unhealthy, verify_startup: None };
+    let preflight = AdoptionPreflight::new(options, Selected::Implicitly);
+    let checks = survey.reviews().map(async |(workload, review)| {
+        let reason = match (survey.gate.action(review), Gate::Commit.action(review)) {
+            (Action::Refuse(objection), _) => Some(objection.to_string()),
+            (_, Action::TakeOut { reasons, .. }) => Some(reasons.join("; ")),
+            (Action::Hold, _) => {
+                match Box::pin(preflight.check(session, live, workload, &ContainerResources::new())).await {
+                    Err(PreflightFailure::Refused(refusal)) => Some(refusal.to_string()),
+                    checked => checked.map(|_| None)?,
+                }
+            }
+            _ => None,
+        };
+        Ok(reason.map(|reason| (workload.clone(), Blocker { reason, droppable: review.droppable.clone() })))
+    });
+
+    let mut workloads = read_concurrently(checks).await?.into_iter().flatten().collect::<BTreeMap<_, _>>();
+    workloads.extend(survey.other_blockers());
+    Ok(Blocked { are_all: survey.changes_only(&workloads), workloads, is_partial: survey.is_partial })
+}
+
+fn require_open_branch(checkout: Checkout) -> CommandResult<()> {
+    match checkout {
+        Checkout::Ahead { .. } | Checkout::Merged { .. } => Ok(()),
+        Checkout::OnDeployedBranch { .. } => {
+            Err(CommandError::refused("--drop-blocked does not edit the deployed branch")
+                .hint("switch to the branch of the pull request"))
+        }
+        Checkout::BehindUpstream | Checkout::Diverged => {
+            Err(CommandError::refused("the pushed branch has commits that HEAD lacks").hint("git pull --rebase"))
+        }
+    }
+}
+
+impl Survey {
+    /// The unreadable workloads, and the refused `CronJob`s and custom resources.
+    fn other_blockers(&self) -> BTreeMap<WorkloadRef, Blocker> {
+        let mut blockers = BTreeMap::new();
+        for (workload, problem) in &self.unreadable {
+            let reason = format!("{}; {}", problem.message, problem.hint);
+            blockers.insert(workload.clone(), Blocker { reason, droppable: Droppable::default() });
+        }
+
+        for (object, (_, review)) in self.outside.keys().zip(self.other_objects()) {
+            if let Action::Refuse(objection) = self.gate.action(&review)
+                && let Some(other) = self.other_sources.iter().find(|other| other.renders(object))
+            {
+                let droppable = Droppable::all_of(&other.source.values);
+                blockers.insert(other.reference.clone(), Blocker { reason: objection.to_string(), droppable });
+            }
+        }
+        blockers
+    }
+
+    /// Whether nothing is left of the branch once these are dropped. Another environment may share their manifests.
+    fn changes_only(&self, blocked: &BTreeMap<WorkloadRef, Blocker>) -> bool {
+        let go_whole = blocked.values().all(|one| !one.droppable.keeps_undo && !one.droppable.values.is_empty());
+        let has_other_workload = self.reviews().any(|(workload, _)| !blocked.contains_key(workload));
+        let has_other_object = self.outside.keys().any(|object| !blocked.keys().any(|one| object.may_be(one)));
+        !blocked.is_empty() && go_whole && !has_other_workload && !has_other_object && self.removed.is_empty()
+    }
+}
