@@ -95,7 +95,7 @@ impl Summary {
             + "\n"
             + if totals.again.lacks_changes { LEFT_OUT } else { "" }
             + &self.other_decreases(totals)
-            + &next_commands(totals, &self.flags)
+            + &partial_merge(totals, &self.flags).unwrap_or_else(|| next_commands(totals, &self.flags))
     }
 
     fn other_decreases(&self, totals: &FleetTotals) -> String {
@@ -249,6 +249,26 @@ fn has_next_step(item: &FleetItem) -> bool {
     !is_fully_undone(item) && !cannot_be_kept(item)
 }
 
+/// The next command for a branch of which only a part has passed. That command prints the further ones.
+fn partial_merge(totals: &FleetTotals, flags: &ConnectionFlags) -> Option<String> {
+    let mut outcomes = totals.items.iter().map(|item| &item.outcome.outcome);
+    let has_other_work =
+        outcomes.any(|outcome| needs_rerun(outcome) || outcome.awaits_approval() || *outcome == Outcome::Outgrown);
+    let commit = totals.again.drop_blocked.clone().filter(|_| !has_other_work)?;
+    let flags = flags.for_member(totals.items.first()?.member.context.as_deref());
+
+    let mut text = labeled("to merge the rest", &flags.show(commit));
+    if let Some(item) = totals.items.iter().find(|item| is_explained_by_history(&item.outcome.outcome)) {
+        text += &labeled("to see why", &flags.show(history_of_run(item)));
+    }
+    text.extend(follow_up_commands(totals, &flags).iter().map(|line| labeled("to check tomorrow", line)));
+    Some(text)
+}
+
+fn labeled(label: &str, suggestion: &str) -> String {
+    format!("{label:<19}  {suggestion}\n")
+}
+
 /// Suggested next commands.
 fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let first_with = |matches: OutcomeFilter| totals.items.iter().find(|item| matches(&item.outcome.outcome));
@@ -256,7 +276,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         |suggestion: Suggestion, item: &FleetItem| flags.for_member(item.member.context.as_deref()).show(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
-        let line = format!("{label:<19}  {suggestion}\n");
+        let line = labeled(label, suggestion);
         // With -A, one command reads the branch for all namespaces.
         if !text.contains(&line) {
             text.push_str(&line);

@@ -9,6 +9,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{drop_blocked, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::{Record, Run};
@@ -54,7 +55,9 @@ pub(crate) async fn check(
         }
     }
     if let Some(error) = survey.refusal("the branch may not be merged") {
-        return Err(error);
+        let has_passed = survey.reviews().any(|(_, review)| gate.action(review) == Action::Hold);
+        let commit = drop_blocked(&session.connection.namespace, args.require_canary);
+        return Err(if has_passed { error.hint(hint!["to merge only what has passed: ", commit]) } else { error });
     }
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);

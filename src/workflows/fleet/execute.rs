@@ -18,6 +18,7 @@ use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
+use crate::core::model::suggestion::{Suggestion, drop_blocked};
 use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
@@ -257,6 +258,17 @@ impl<'a> Fleet<'a> {
         items.collect()
     }
 
+    fn drop_blocked(&self, session: &Session) -> Option<Suggestion> {
+        let selection = self.options.selection.filter(|selection| selection.is_git() && self.options.keeps_going())?;
+        let is_whole_branch = selection.names().is_empty() && selection.selector.is_none();
+        let is_one_cluster = self.workloads.iter().all(|surveyed| std::ptr::eq(surveyed.target.session, session));
+        let passed = self.outcomes.iter().flatten().filter(|ended| ended.is_success()).count();
+        let has_blocked = self.options.is_partial || passed < self.outcomes.len();
+
+        let commit = drop_blocked(&session.connection.namespace, self.options.require_canary);
+        (is_whole_branch && is_one_cluster && passed > 0 && has_blocked).then_some(commit)
+    }
+
     async fn reselection(&self, session: &Session) -> Reselection {
         let selection = self.options.selection;
         // A sequence would be refused as a whole, or stop at the same workload again.
@@ -286,6 +298,7 @@ impl<'a> Fleet<'a> {
             labels: labels.filter(|_| !self.options.is_partial),
             command_line: command_line.filter(|_| !reads_stdin),
             added_flag: remedy,
+            drop_blocked: self.drop_blocked(session),
         }
     }
 }

@@ -71,6 +71,7 @@ pub(crate) struct Options<'a> {
     depth: PreflightDepth,
     /// How the workloads of a rollout were selected.
     selection: Option<&'a SelectionArgs>,
+    require_canary: bool,
 }
 
 impl<'a> Options<'a> {
@@ -93,6 +94,7 @@ impl<'a> Options<'a> {
             is_sequence: !args.fleet.is_set(),
             depth: args.survey_depth(),
             selection: Some(args.selection()),
+            require_canary: args.git.require_canary,
         }
     }
 
@@ -120,6 +122,7 @@ impl<'a> Options<'a> {
             is_sequence: false,
             depth: PreflightDepth::Client,
             selection: None,
+            require_canary: false,
         }
     }
 

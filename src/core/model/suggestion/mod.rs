@@ -315,6 +315,12 @@ pub(crate) fn merge_branch(namespace: &str) -> Suggestion {
     from_git("adopt", namespace).with_flags(" --hold")
 }
 
+/// Takes the workloads out of the branch that keep the others from being merged.
+pub(crate) fn drop_blocked(namespace: &str, require_canary: bool) -> Suggestion {
+    let strictness = if require_canary { " --require-canary" } else { "" };
+    from_git("commit", namespace).with_flags(strictness).with_flags(" --drop-blocked")
+}
+
 /// Starts a branch whose name no earlier pull request has used.
 pub(crate) fn new_branch(now: jiff::Timestamp) -> Suggestion {
     Suggestion::of(Program::Git, "switch").with_flags(&format!(" -c resize-{}", now.strftime("%Y%m%d%H%M")))

@@ -465,6 +465,8 @@ pub(crate) struct Reselection {
     pub command_line: Option<String>,
     /// What that command has beyond the user's own, so that it gets further.
     pub added_flag: &'static str,
+    /// With `--keep-going`, the command that takes the blocked workloads out of the branch. Set if that lets others merge.
+    pub drop_blocked: Option<Suggestion>,
 }
 
 /// The fleet result: the last line of `-o json`, and the summary table.
