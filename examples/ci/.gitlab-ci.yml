@@ -52,7 +52,7 @@ right-size-apply:
   script:
   - git fetch origin "right-size/${GROUP_NAME:-$NAMESPACE}"
   - git switch --detach "${COMMIT:?set COMMIT to the approved commit}"
-  - /opt/right-size/right-size.sh apply --verify --max-failed 1
+  - /opt/right-size/right-size.sh apply --verify --keep-going
 
 right-size-verify:
   extends: .right-size

@@ -21,7 +21,7 @@ closed_refs=refs/kapr/closed/$group
 # For jq: the NAMESPACE/TYPE/NAME of an item.
 name='def name: "\(.workload.namespace)/\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
-child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false
+child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false has_incomplete_rollback=false
 
 # ---- The forge: GitHub, unless FORGE_FILE replaces these functions. They act on the pull request $number from $branch.
 
@@ -65,6 +65,7 @@ forge_refusals() {
   # A queue has its own method.
   [ "$refused" != queue ] || return 0
   echo "$refused"
+  (($(git rev-list --count "origin/$base..HEAD") <= 100)) || echo rebase # GitHub rebases no more commits.
   if rules=$(gh api "repos/{owner}/{repo}/rules/branches/${base//\//%2F}" --paginate --jq '.[] | objects
     | if .type == "required_linear_history" then "merge"
       else (["merge", "squash", "rebase"] - (.parameters.allowed_merge_methods // empty))[] end' 2>&1); then
@@ -170,9 +171,9 @@ pass_on() { # ARRAY EXCEPT-REGEX ARGUMENTS...
 # Writes the pull request's text for HEAD to $scratch/text. A plan that refuses has a text too.
 describe() { # [NOTE]
   local flags=()
-  pass_on flags --history "${plan_flags[@]}"
+  pass_on flags '--history|--max-failed|--keep-going' "${plan_flags[@]}"
   # The second plan only adds the usage. A short history must not look like a refusal.
-  if kapr plan "${from_git[@]}" "${flags[@]}" -o markdown >"$scratch/plan" &&
+  if kapr plan "${from_git[@]}" "${flags[@]}" --keep-going -o markdown >"$scratch/plan" &&
     kapr plan "$scope" --from git --history 14d "${plan_flags[@]}" -o markdown >"$scratch/usage"; then
     mv "$scratch/usage" "$scratch/plan"
   else
@@ -275,17 +276,8 @@ close_if_needless() { # WORKLOADS [FLAGS of recommend]
   git push --quiet origin "HEAD:$closed_refs/$number/0"
 }
 
-# Starts the branch again with these values, and fails if they are refused. A client dry run needs only read access.
-try_values() { # START-COMMIT <RECOMMENDATIONS
-  local code=0 flags=()
-  pass_on flags '--history|--(cpu|memory)-price|--currency' "${plan_flags[@]}"
-  git switch --quiet --force-create "$branch" "$1" || exit
-  commit -f - && { ! $REQUIRE_CANARY || kapr rollout "${from_git[@]}" "${flags[@]}" --dry-run client >/dev/null; } || code=$?
-  case $code in 0 | 7) return "$code" ;; *) exit "$code" ;; esac
-}
-
 propose() {
-  local start deployed tip file code=0 proposed='' note=''
+  local start deployed tip code=0 proposed='' note=''
   pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--(cpu|memory)-percentile|--lower-limits|--overcommit-memory|--all-values' "$@"
   if $ALL_VALUES && [[ " $* " != *' --all-values '* ]]; then set -- "$@" --all-values; fi
   fetch
@@ -309,15 +301,9 @@ propose() {
   in_group recommend "$@" -o yaml >"$scratch/documents" || code=$?
   case $code in 0) ;; 8) has_left_out=true ;; *) exit "$code" ;; esac
   sed '$d' "$scratch/documents" >"$scratch/values"
-  if [ -s "$scratch/values" ] && ! try_values "$start" <"$scratch/values"; then
-    say "trying each workload alone, to leave out those that kapr refuses"
-    awk -v to="$scratch/one." '/^---$/ { close(file); n++; next } { file = sprintf("%s%05d", to, n); print >file }' "$scratch/values"
-    for file in "$scratch"/one.*; do
-      if try_values "$start" <"$file" >/dev/null; then { cat "$file" && echo ---; } >>"$scratch/accepted"; fi
-    done
-    [ -s "$scratch/accepted" ] || stop 7 "kapr refuses every workload"
-    try_values "$start" < <(sed '$d' "$scratch/accepted")
-    has_left_out=true
+  if [ -s "$scratch/values" ]; then
+    git switch --quiet --force-create "$branch" "$start"
+    commit -f - <"$scratch/values"
   fi
   if [ "$(git rev-parse HEAD)" = "$start" ]; then
     fetch
@@ -379,11 +365,14 @@ require_mergeable() {
   [ "$state" = READY ] || stop 7 "the pull request cannot be merged at this commit ($state): approve it again once it can"
 }
 
-take_out_rejected() {
-  local before refs=("HEAD:refs/heads/$branch")
+take_out() { # [--drop-blocked]
+  local before dropped refs=("HEAD:refs/heads/$branch")
   before=$(git rev-parse HEAD)
   fetch
-  commit "$scope" --from git
+  # If every workload is blocked, only the rejected values are taken out.
+  commit "$scope" --from git "$@" -o json >"$scratch/commits" || commit "$scope" --from git -o json >"$scratch/commits"
+  mapfile -t dropped < <(jq -r "$name"'{workload: .toRollBack[]?} | name' "$scratch/commits")
+  [ "${#dropped[@]}" = 0 ] || kapr rollback "${dropped[@]}" --from git --yes || has_incomplete_rollback=true
   [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
   if [ "$(git rev-parse HEAD)" != "$before" ]; then
     withdraw_text
@@ -440,17 +429,18 @@ apply() {
   fi
   require_own_namespaces
   is_applying=true
+  # A value that its team has changed on the base branch is a conflict until it is taken out.
+  if is_open && [ "$(remote_commit "refs/heads/$branch")" = "$approved" ]; then take_out; fi
   require_mergeable
   choose_method
-  take_out_rejected
-  if $has_pushed; then require_mergeable; fi
 
   has_rolled_out=true
   kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
-  case $status in 0 | 3 | 8) take_out_rejected ;; 2) exit 7 ;; *) exit "$status" ;; esac
-  [ "$(git rev-parse HEAD)" = "$approved" ] || status=8
+  case $status in 0 | 3 | 4 | 8) take_out --drop-blocked ;; 2) exit 7 ;; *) exit "$status" ;; esac
+  if $has_incomplete_rollback; then status=4; elif [[ $status != 4 && $(git rev-parse HEAD) != "$approved" ]]; then status=8; fi
 
   require_mergeable
+  [ "$MERGE_METHOD" != rebase ] || choose_method
   { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
   fetch
   kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -uo pipefail "$scratch/merge"
@@ -517,7 +507,7 @@ from_git=("$scope" --from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
 read -ra plan_flags <<<"${PLAN_FLAGS//$'\n'/ }"
 case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
 case $ALL_VALUES in true | false) ;; *) stop 2 "ALL_VALUES must be true or false" ;; esac
-case $REQUIRE_CANARY in true) from_git+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
+case $REQUIRE_CANARY in true) from_git+=(--require-canary) commit_flags+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
 [[ $MERGE_METHOD =~ ^(merge|squash|rebase)$ ]] || stop 2 "MERGE_METHOD must be merge, squash or rebase"
 [[ $CHECK_TIMEOUT =~ ^(([0-9]+)h)?(([0-9]+)m)?(([0-9]+)s)?$ ]] || stop 2 "CHECK_TIMEOUT must be a duration, such as 90s, 30m or 1h"
 check_seconds=$((10#0${BASH_REMATCH[2]} * 3600 + 10#0${BASH_REMATCH[4]} * 60 + 10#0${BASH_REMATCH[6]}))

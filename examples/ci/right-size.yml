@@ -206,4 +206,4 @@ jobs:
         export KUBECONFIG=$RUNNER_TEMP/kubeconfig
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
         export FORGE_FILE=${FORGE_FILE:+$RUNNER_TEMP/forge.sh}
-        exec "$RUNNER_TEMP/right-size.sh" apply --verify --max-failed 1
+        exec "$RUNNER_TEMP/right-size.sh" apply --verify --keep-going
