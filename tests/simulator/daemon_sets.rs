@@ -32,13 +32,22 @@ const SETTLE: Duration = Duration::from_secs(90);
 
 struct Agent {
     shop: Shop,
+    /// Otherwise `adopt` holds it.
+    has_strategy_in_manifest: bool,
 }
 
 impl Agent {
     /// Three pods that a run has resized. The fourth node has not joined yet.
     async fn validated() -> Self {
+        Self::validated_with(true).await
+    }
+
+    async fn validated_with(has_strategy_in_manifest: bool) -> Self {
         let nodes = ["a", "b", "c", "d"].map(|name| NodeConfig::new(name, "4", "8Gi")).into();
-        let agent = Self { shop: Shop::empty(SandboxConfig { nodes, ..SandboxConfig::default() }).await };
+        let agent = Self {
+            shop: Shop::empty(SandboxConfig { nodes, ..SandboxConfig::default() }).await,
+            has_strategy_in_manifest,
+        };
         for node in ["a", "b", "c"] {
             agent.join(node).await;
         }
@@ -60,8 +69,11 @@ impl Agent {
     async fn deploy(&self, cpu: &str, image: &str) {
         let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": cpu}}});
         let pod = json!({"nodeSelector": {"pool": "main"}, "containers": [container]});
-        let spec = json!({"updateStrategy": {"type": "RollingUpdate"}, "selector": {"matchLabels": {"app": "agent"}},
+        let mut spec = json!({"selector": {"matchLabels": {"app": "agent"}},
             "template": {"metadata": {"labels": {"app": "agent"}}, "spec": pod}});
+        if self.has_strategy_in_manifest {
+            spec["updateStrategy"] = json!({"type": "RollingUpdate"});
+        }
         let annotations = json!({
             "kubectl.kubernetes.io/last-applied-configuration": json!({"spec": spec}).to_string(),
             "argocd.argoproj.io/tracking-id": format!("shop:apps/DaemonSet:{NAMESPACE}/agent"),
@@ -165,6 +177,24 @@ async fn the_merge_and_its_undo_keep_the_pods() {
     agent.assert_nothing_is_left().await;
     assert_eq!(agent.uids(), pods);
     assert_eq!(agent.shop.sandbox.view().list("controllerrevisions", NAMESPACE).len(), 2);
+}
+
+#[rstest]
+#[case::prepared(true)]
+#[case::held(false)]
+#[tokio::test(start_paused = true)]
+async fn only_a_starting_pod_is_replaced(#[case] has_strategy_in_manifest: bool) {
+    let agent = Agent::validated_with(has_strategy_in_manifest).await;
+    let resized = agent.uids();
+    agent.shop.sandbox.behave(NAMESPACE, "agent", |behavior| behavior.ready_delay = Duration::from_mins(3));
+    agent.join("d").await;
+    sleep(Duration::from_secs(10)).await;
+    let before = agent.uids();
+
+    assert_eq!(agent.run_with_deploy(ADOPT, NEW).await, 0);
+    agent.assert_deploy_reaches_every_pod(NEW, "v1").await;
+    assert_eq!(before.len(), 4);
+    assert_eq!(&agent.uids() & &before, resized);
 }
 
 #[tokio::test(start_paused = true)]

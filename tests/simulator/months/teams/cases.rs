@@ -13,10 +13,10 @@ use crate::months::undo::snapshot::Key;
 const PLAN: &str = "plan -n shop --from git";
 pub const ROLLOUT: &str = "rollout -n shop --from git";
 pub const ADOPT: &str = "adopt -n shop --from git";
-const REFUSED: u8 = 7;
+pub const REFUSED: u8 = 7;
 
 const PLAIN: Setup = Setup { deployer: Deployer::ServerSideApply, omits_namespace: false, has_namesake: false };
-const SYNCED: Setup = Setup { deployer: Deployer::ArgoCd, ..PLAIN };
+pub const SYNCED: Setup = Setup { deployer: Deployer::ArgoCd, ..PLAIN };
 pub const WITH_NAMESAKE: Setup = Setup { omits_namespace: true, has_namesake: true, ..PLAIN };
 
 /// With `--require-canary`, an increase needs no usage history.

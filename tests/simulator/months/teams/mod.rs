@@ -4,6 +4,7 @@
 mod cases;
 mod first;
 mod helm;
+mod partial;
 mod runner;
 mod scenario;
 mod second;
