@@ -8,7 +8,7 @@ pub(crate) const ROLLOUT: &str = "Examples:
   kubectl kapr rollout -f shop.yaml --verify
 
   # The values that the checked-out pull request changes, in all namespaces
-  kubectl kapr rollout -A --from git --verify
+  kubectl kapr rollout -A --from git --verify --keep-going
 
   # The recommendation of each labelled workload's own VPA
   kubectl kapr rollout -l tier=web --from vpa
