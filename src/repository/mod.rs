@@ -284,6 +284,10 @@ impl Repository {
         self.steps.push(edits);
     }
 
+    pub(crate) fn edited_files(&self) -> impl Iterator<Item = &String> {
+        self.edits.keys()
+    }
+
     /// Discards everything that was applied.
     pub fn reset(&mut self) {
         self.edits.clear();

@@ -137,6 +137,11 @@ impl Planner {
         })
     }
 
+    /// Whether an earlier edit of this command changes one of the files.
+    pub(crate) fn has_edited(&self, files: &BTreeSet<String>) -> bool {
+        self.repository.lock().unwrap_or_else(PoisonError::into_inner).edited_files().any(|file| files.contains(file))
+    }
+
     /// Changes the in-memory copy of the repository that later edits are planned against.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Repository)) {
         change(&mut self.repository.lock().unwrap_or_else(PoisonError::into_inner));

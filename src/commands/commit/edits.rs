@@ -211,13 +211,26 @@ impl<'a> Planning<'a> {
         let Chooser { args, reader, .. } = *self.chooser;
         let has_namespaces =
             args.selection.all_namespaces || spans_namespaces(self.selected.iter().map(|present| &present.reference));
-        if self.is_named() || !has_namespaces {
+        if self.is_named() || !has_namespaces || args.drop_blocked {
             return Ok(None);
         }
+
+        // A file that has only one of the candidates has chosen it. But a strict merge with -A would refuse the branch.
+        let mut others = self.selected.iter().map(|present| &present.reference).filter(|other| *other != workload);
+        let has_rival = others.any(|other| other.kind == workload.kind && other.name == workload.name);
+        let is_chosen = self.proposed.is_some() && !has_rival && !args.require_canary;
 
         Ok(match reader.identify(workload, &Chosen::default()).await? {
             Identity::Certain => None,
             Identity::Namesake => Some(NoEdit::LeftOut(Some("only its name matches a manifest".to_owned()))),
+            Identity::Ambiguous(problem) if is_chosen => {
+                warn(&[format!(
+                    "{}: check that the edited manifest is its own: {}",
+                    workload_label(workload),
+                    problem.message
+                )]);
+                None
+            }
             Identity::Ambiguous(problem) => {
                 let remedy = "to choose one, name it as NAMESPACE/TYPE/NAME, or set the namespace in the manifest";
                 Some(NoEdit::refused(CommandError::refused(problem.message).hint(remedy)))

@@ -108,6 +108,10 @@ impl Chooser<'_> {
             item.placement.shared_with.extend(item.sharers.iter().map(ToString::to_string));
         }
         if is_only_task && choice.writes_nothing() {
+            // They have gone with those of another workload that reads the same key.
+            if rejected.source.is_some_and(|source| self.planner.has_edited(&source.inputs)) {
+                return Ok(Choice::Nothing(None));
+            }
             let message = format!("kapr cannot take {} out of the branch", format_values(&rejected.values));
             return Err(CommandError::refused(message).hint("`git revert` the commit that changes its owner"));
         }

@@ -21,8 +21,17 @@ pub(crate) struct Droppable {
 }
 
 impl Droppable {
+    /// For an object whose past is unknown, so that any increase may undo a decrease.
+    pub(crate) fn cuts_of(branch: &BranchValues) -> Self {
+        let all = Self::all_of(branch).values;
+        let cuts = all.settings().filter(|one| {
+            Direction::of(one.slot.key, branch.base.given(&one.slot), branch.head.given(&one.slot)) == Direction::Cut
+        });
+        Self { values: cuts.collect(), keeps_undo: false }
+    }
+
     /// Every value that the branch changes.
-    pub(crate) fn all_of(branch: &BranchValues) -> Self {
+    fn all_of(branch: &BranchValues) -> Self {
         let changed = branch.changed_slots();
         let all = branch.base.settings().chain(branch.head.settings());
         Self { values: all.filter(|one| changed.contains(&one.slot)).collect(), keeps_undo: false }

@@ -84,14 +84,17 @@ impl Survey {
         let mut blockers = BTreeMap::new();
         for (workload, problem) in &self.unreadable {
             let reason = format!("{}; {}", problem.message, problem.hint);
-            blockers.insert(workload.clone(), Blocker { reason, droppable: Droppable::default() });
+            blockers.insert(
+                workload.clone(),
+                Blocker { reason, droppable: self.ambiguous.get(workload).cloned().unwrap_or_default() },
+            );
         }
 
         for (object, (_, review)) in self.outside.keys().zip(self.other_objects()) {
             if let Action::Refuse(objection) = self.gate.action(&review)
                 && let Some(other) = self.other_sources.iter().find(|other| other.renders(object))
             {
-                let droppable = Droppable::all_of(&other.source.values);
+                let droppable = Droppable::cuts_of(&other.source.values);
                 blockers.insert(other.reference.clone(), Blocker { reason: objection.to_string(), droppable });
             }
         }

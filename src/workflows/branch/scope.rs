@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
 use super::reach::Reach;
-use super::{BranchReader, Chosen, Reading, Survey};
+use super::{BranchReader, Chosen, Identity, Reading, Survey};
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::resources::workloads;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::review::Droppable;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
 use crate::workflows::live_source::read_sources_ahead;
@@ -113,6 +114,37 @@ impl Survey {
             let scope = scope_name(args, session).replace('"', "");
             let message = format!("{} has no source of these workloads in {scope}", git.root.display());
             return Err(CommandError::refused(message).hint("check -n and --repo, or pass the values with -f FILE"));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn leave_out_namesake(
+        &mut self,
+        reader: &BranchReader,
+        workload: &WorkloadRef,
+        reading: &mut Reading,
+    ) -> CommandResult<()> {
+        let changes = match reading {
+            Reading::Read(source) if source.values.has_changes() || source.values.changes_template() => {
+                Some(Droppable::cuts_of(&source.values))
+            }
+            Reading::Unreadable(_) => None,
+            Reading::Read(_) | Reading::Absent | Reading::Untouched(_) | Reading::Removed(_) => return Ok(()),
+        };
+
+        match (reader.identify(workload, &self.chosen).await?, changes) {
+            (Identity::Ambiguous(problem), Some(changes)) => {
+                self.ambiguous.insert(workload.clone(), changes);
+                *reading = Reading::Unreadable(problem);
+            }
+            (Identity::Certain | Identity::Ambiguous(_), _) => {}
+            (Identity::Namesake, _) => {
+                let name = workload.label(true);
+                reader
+                    .session
+                    .warn_once(format!("{name} is left out: only its name matches the manifest of another workload"));
+                *reading = Reading::Absent;
+            }
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
-use super::{Chosen, Identity, MAX_NAMES, hold};
+use super::{Chosen, MAX_NAMES, hold};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::warn;
 use crate::cli::ui::{progress, signals};
@@ -20,7 +20,7 @@ use crate::core::preflight::branch::comparison::Running;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::review::{Action, Conditions, Gate, Review};
+use crate::core::review::{Action, Conditions, Droppable, Gate, Review};
 use crate::core::rollout::final_check::Live;
 use crate::error::{CommandError, CommandResult};
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
@@ -53,6 +53,8 @@ pub(crate) struct Survey {
     pub(super) may_add_requests: bool,
     pub(super) touched: Vec<Touched>,
     pub(super) unreadable: Vec<(WorkloadRef, Problem)>,
+    /// The changed values of those that are unreadable only because a namesake has as much claim to their manifest.
+    pub(super) ambiguous: BTreeMap<WorkloadRef, Droppable>,
     pub(super) removed: Vec<WorkloadRef>,
     /// The workloads of which only a revision changes that the clone lacks.
     unknown: Vec<(WorkloadRef, Review)>,
@@ -83,6 +85,7 @@ impl Survey {
             may_add_requests: false,
             touched: Vec::new(),
             unreadable: Vec::new(),
+            ambiguous: BTreeMap::new(),
             removed: Vec::new(),
             unknown: Vec::new(),
             untouched: Vec::new(),
@@ -179,30 +182,6 @@ impl Survey {
             // It passes what is unreadable, so a doubt about an owner would hide the values that can be read.
             Gate::Commit => Ok(Box::pin(reader.read(workload, false)).await?.into()),
         }
-    }
-
-    async fn leave_out_namesake(
-        &self,
-        reader: &BranchReader,
-        workload: &WorkloadRef,
-        reading: &mut Reading,
-    ) -> CommandResult<()> {
-        let is_changed =
-            matches!(reading, Reading::Read(source) if source.values.has_changes() || source.values.changes_template());
-        if !is_changed && !matches!(reading, Reading::Unreadable(_)) {
-            return Ok(());
-        }
-
-        match reader.identify(workload, &self.chosen).await? {
-            Identity::Ambiguous(problem) if is_changed => *reading = Reading::Unreadable(problem),
-            Identity::Certain | Identity::Ambiguous(_) => {}
-            Identity::Namesake => {
-                let name = workload.label(true);
-                warn(&[format!("{name} is left out: only its name matches the manifest of another workload")]);
-                *reading = Reading::Absent;
-            }
-        }
-        Ok(())
     }
 
     /// With `-A`, a forbidden read is only named.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rstest::rstest;
 use serde_json::Value;
 
-use super::cases::{REFUSED, SYNCED};
+use super::cases::{REFUSED, SYNCED, WITH_NAMESAKE};
 use super::first::CUT_CPU;
 use super::runner::Teams;
 use super::site::{CART, INITIAL_CPU, WEB, Workload};
@@ -99,6 +99,19 @@ async fn a_value_that_its_team_has_changed_is_taken_out() {
     teams.expect("commit -A --from git", 0).await;
     assert_eq!(teams.cpu_on_branch(CART), format!("{INITIAL_CPU}m"));
     assert_eq!(teams.cpu_on_branch(WEB), format!("{CUT_CPU}m"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ambiguous_manifest_does_not_stop_the_others() {
+    let mut teams = Box::pin(Teams::start(1, WITH_NAMESAKE)).await;
+    teams.propose(&[WEB, CART], Key::CpuRequest, CUT_CPU);
+
+    teams.expect(ROLLOUT, PARTIALLY_DONE).await;
+    teams.expect(DROP, 0).await;
+    teams.site.forge.push().unwrap();
+    teams.expect(ADOPT, 0).await;
+    teams.assert_has(WEB, INITIAL_CPU);
+    teams.assert_has(CART, CUT_CPU);
 }
 
 #[tokio::test(start_paused = true)]
