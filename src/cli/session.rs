@@ -190,7 +190,7 @@ impl Session {
         self.start_informers_in(namespaces_with(INFORMER_THRESHOLD, workloads));
     }
 
-    /// Like [`Self::start_informers`], for workloads that are to be held.
+    /// Like [`Self::start_informers`], already for a few workloads in a namespace: for holds, and for `--keep-going`.
     pub(crate) fn start_hold_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         self.start_informers_in(namespaces_with(HOLD_INFORMER_THRESHOLD, workloads));
     }

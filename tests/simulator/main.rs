@@ -38,6 +38,7 @@ mod invariants;
 #[cfg(test)]
 mod json_reference;
 #[cfg(test)]
+mod keep_going;
 mod months;
 #[cfg(test)]
 mod on_call;

@@ -76,6 +76,11 @@ impl RolloutArgs {
         Some(Self { fleet: FleetArgs { parallel: Some(parallel), ..self.fleet.clone() }, ..self.clone() })
     }
 
+    /// Whether the workloads that an earlier attempt has finished get no preflight.
+    pub(crate) fn skips_finished(&self) -> bool {
+        self.fleet.keep_going && self.dry_run == DryRun::None
+    }
+
     /// How far a plan or a survey checks.
     pub(crate) const fn survey_depth(&self) -> PreflightDepth {
         match self.dry_run {

@@ -20,8 +20,8 @@ use crate::core::preflight::branch::comparison::Running;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::review::{Action, Conditions, Droppable, Gate, Review};
-use crate::core::rollout::final_check::Live;
+use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review};
+use crate::core::rollout::final_check::{FinalCheck, Live};
 use crate::error::{CommandError, CommandResult};
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
@@ -51,6 +51,8 @@ pub(crate) struct Survey {
     pub(super) asks_admission: bool,
     /// `--allow-one-way`.
     pub(super) may_add_requests: bool,
+    /// `rollout --keep-going` asks nothing more about a workload whose canary has passed.
+    pub(super) skips_finished: bool,
     pub(super) touched: Vec<Touched>,
     pub(super) unreadable: Vec<(WorkloadRef, Problem)>,
     /// The changed values of those that are unreadable only because a namesake has as much claim to their manifest.
@@ -83,6 +85,7 @@ impl Survey {
             allow_unhealthy,
             asks_admission: true,
             may_add_requests: false,
+            skips_finished: false,
             touched: Vec::new(),
             unreadable: Vec::new(),
             ambiguous: BTreeMap::new(),
@@ -155,7 +158,11 @@ impl Survey {
                 sources.extend((needs_cluster(source) || source.values.changes_template()).then_some(*workload));
             }
         }
-        session.start_namespace_informers(sources.into_iter());
+        if self.skips_finished {
+            session.start_hold_informers(sources.into_iter());
+        } else {
+            session.start_namespace_informers(sources.into_iter());
+        }
         let reviews = readings.iter_mut().map(async |(workload, full)| {
             let Reading::Read(source) = &mut full.reading else { return Ok(None) };
             Ok(self.unless_passed(workload, Box::pin(self.review(session, reader, workload, source)).await)?.flatten())
@@ -277,6 +284,13 @@ impl Survey {
         }
 
         let Some(review) = Review::of(branch, live, &present.pods, &present.record) else { return Ok(None) };
+        source.values.is_finished = self.skips_finished
+            && review.decision == Decision::Validated
+            && FinalCheck::is_finished(&present.record, live, &present.pods, &review.target, session.clock.now());
+        if source.values.is_finished {
+            return Ok(Some(review));
+        }
+
         let conditions = self.conditions(session, &present, live, &review, source).await?;
         Ok(Some(review.under(conditions)))
     }

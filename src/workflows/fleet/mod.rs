@@ -9,6 +9,7 @@
 
 mod approval;
 mod execute;
+mod finished;
 mod prompt;
 mod survey;
 

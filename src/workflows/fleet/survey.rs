@@ -98,12 +98,15 @@ enum SurveyResult {
     NotFound(CommandError),
 }
 
-/// Surveys the targets in their order. With several clusters, a target whose workload does not exist is dropped.
+/// Surveys the targets in their order, and lists the finished ones last. With several clusters, a target whose workload does not exist is dropped.
 pub(super) async fn survey<'a>(
     targets: Vec<Target<'a>>,
     clusters: &Clusters,
     depth: PreflightDepth,
 ) -> Vec<Surveyed<'a>> {
+    let mut answers = Box::pin(super::finished::find(&targets, clusters)).await.into_iter();
+    let (finished, targets) = targets.into_iter().partition::<Vec<_>, _>(|_| answers.next() == Some(true));
+
     clusters.start_informers(&targets);
     let (total, histories) = (targets.len(), read_histories(&targets).await);
     let survey_one = |(mut target, history): (Target<'a>, HistoryResult)| async move {
@@ -130,7 +133,16 @@ pub(super) async fn survey<'a>(
         .buffered(CONCURRENT_READS)
         .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
-    progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await
+    let mut all: Vec<_> =
+        progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await;
+    all.extend(finished.into_iter().map(finished_earlier));
+    all
+}
+
+fn finished_earlier(target: Target<'_>) -> Surveyed<'_> {
+    let mut member = FleetMember::new(target.workload().clone(), target.session.connection.context.clone());
+    member.has_unfinished_or_validated_run = true;
+    Surveyed { target, member, outcome: Some(unchanged()), error: None, lacks_room: false, frees_room: false }
 }
 
 /// Shares the time limit of the target's own preflight. Signals still end the process by themselves.

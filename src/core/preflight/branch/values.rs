@@ -46,6 +46,8 @@ pub struct BranchValues {
     pub may_add_requests: bool,
     /// The increases that git never had, and that the merge would take away. Set once the pods are read.
     pub lost: Vec<Lowering>,
+    /// Its canary has passed, and a repeated `rollout --keep-going` need not look at it again. Set once the pods are read.
+    pub is_finished: bool,
 }
 
 /// A field of the pod template that is no request or limit of a container.

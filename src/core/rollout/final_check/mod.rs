@@ -15,6 +15,7 @@ use self::rollback::ChangedValues;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::resize;
 use crate::core::model::pod::{ContainerView, PodView, has_older_template};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 use crate::core::record::evidence::problem::{NamedPod, Problem};
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
@@ -73,6 +74,27 @@ impl FinalCheck {
             problems.insert(0, Problem::Crashed { pods: crashed });
         }
         Self::Read { pods: live.pods.len(), with_values, problems }
+    }
+
+    /// Whether the last run has validated exactly these values, and every pod is ready with them. Repeating it would
+    /// change nothing.
+    pub(crate) fn is_finished(
+        record: &Record,
+        workload: &WorkloadView,
+        pods: &[PodView],
+        values: &ContainerResources,
+        now: Timestamp,
+    ) -> bool {
+        let run = record.run.as_ref().filter(|run| run.is_ended() && run.is_validated());
+        let live = Live::of(workload, pods.iter(), now);
+        let have_values = live.pods.iter().all(|pod| {
+            pod.is_ready() && resize::reports_values(pod, values) && pod.desired_of(values.keys()).gives_all(values)
+        });
+
+        run.is_some_and(|run| run.started.target == *values)
+            && have_values
+            && !live.pods.is_empty()
+            && Self::of(record, workload, pods.iter(), now).problems().is_empty()
     }
 
     /// Adds that the workload is still paused, for a command that found it held and had to release it.
