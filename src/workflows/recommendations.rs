@@ -230,6 +230,10 @@ impl SourceArgs {
             let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
             return Err(CommandError::usage(message));
         }
+
+        // A snapshot answers many reads from one list.
+        let snapshot = session.filter(|_| workloads.len() > 1).map(Session::snapshot);
+        let session = snapshot.as_ref().or(session);
         let reads = workloads.iter().map(async |workload| {
             Ok(if self.resources.is_set() {
                 self.resources.to_set_values(workload, session).await

@@ -39,6 +39,7 @@ mod invariants;
 mod json_reference;
 #[cfg(test)]
 mod keep_going;
+#[cfg(test)]
 mod months;
 #[cfg(test)]
 mod on_call;
@@ -65,6 +66,7 @@ mod scenario;
 mod selection;
 #[cfg(test)]
 mod sequence;
+#[cfg(test)]
 mod shared_cluster;
 #[cfg(test)]
 mod shared_prometheus;
