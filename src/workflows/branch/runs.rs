@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::deployed::Deployed;
 use super::{BranchReader, Reading, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
@@ -9,6 +10,8 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::values::BranchValues;
+use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::standing::is_on_pod;
 use crate::core::review::{OwnRuns, Undo, may_await_merge};
 use crate::error::{CommandError, CommandResult};
@@ -136,10 +139,41 @@ async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult
             .hint(hint!["fetch the whole history, or name the workload: ", command("rollback", workload)])
     })?;
 
-    let own = OwnRuns { commits: &deployed.own_commits, values: values.as_ref() };
+    let mut commits = deployed.own_commits.clone();
+    commits.extend(Box::pin(rebased_origins(reader, &deployed, &present)).await?);
+    let own = OwnRuns { commits: &commits, values: values.as_ref() };
     let steps = own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods);
     let has_own_run = present.record.all_runs().iter().any(|run| own.contains(&run.started));
     Ok(Some(Finding { present, steps, has_own_run, has_source, changes_values: !deployed.with_resources.is_empty() }))
+}
+
+/// The commits of the runs that have tested a change which `commit` has since taken out of the branch. After a rebase,
+/// nothing else ties these runs to the branch.
+async fn rebased_origins(
+    reader: &BranchReader,
+    deployed: &Deployed,
+    present: &WorkloadState,
+) -> CommandResult<Vec<String>> {
+    let workload = &present.reference;
+    let by_commit = OwnRuns { commits: &deployed.own_commits, values: None };
+    let mut runs = present.record.all_runs();
+    runs.retain(|run| run.started.is_from_git() && !by_commit.contains(&run.started));
+
+    let mut origins = Vec::new();
+    for commit in &deployed.log {
+        let takes_out = commit.proposals.iter().any(|one| one.workload == *workload && one.values.is_empty());
+        if !takes_out || runs.is_empty() {
+            continue;
+        }
+
+        let base = Box::pin(reader.values_at(workload, &deployed.base)).await?.unwrap_or_default();
+        let head = Box::pin(reader.values_at(workload, &format!("{}^", commit.entry.id))).await?.unwrap_or_default();
+        let values = BranchValues { base, head, ..BranchValues::default() };
+        let earlier = OwnRuns { commits: &[], values: Some(&values) };
+        let own = runs.iter().filter(|run| earlier.contains(&run.started));
+        origins.extend(own.filter_map(|run| run.started.origin.strip_prefix(GIT_ORIGIN)).map(str::to_owned));
+    }
+    Ok(origins)
 }
 
 /// The namespaces, besides the selected one, in which the command would roll something back.
@@ -213,12 +247,23 @@ impl Survey {
         session: &Session,
         reader: &BranchReader,
     ) -> CommandResult<Vec<WorkloadRef>> {
-        let mut records = self.records(session).await;
-        records.retain(|workload, record| self.leaves_values_of(workload) && may_await_merge(record));
-
         let mut abandoned = Vec::new();
-        for present in WorkloadState::read_all(session, records).await? {
-            let Some(Finding { present, steps, .. }) = Box::pin(examine(reader, present)).await? else { continue };
+        for present in self.unchanged_with_git_runs(session).await? {
+            let lacks_values =
+                present.workload.iter().any(|live| !present.standing.missing_from(&live.template).is_empty());
+            if !lacks_values && !may_await_merge(&present.record) {
+                continue;
+            }
+
+            let Some(Finding { present, steps, has_own_run, .. }) = Box::pin(examine(reader, present)).await? else {
+                continue;
+            };
+            // A later run is in the way. `rollback --from git` then says how to undo the cut.
+            if has_own_run && steps.iter().any(|step| matches!(step, Undo::Stays { .. })) {
+                abandoned.push(present.reference);
+                continue;
+            }
+
             let Some(run) = present.record.run.as_ref().filter(|_| steps.contains(&Undo::RollBack)) else { continue };
             // A deploy may have replaced the pods since.
             let is_on_pods =

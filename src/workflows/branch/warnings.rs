@@ -24,6 +24,7 @@ pub(super) struct Waiting {
     workload: WorkloadRef,
     label: String,
     run: u32,
+    is_last_run: bool,
     /// The commit from which the run took them.
     commit: String,
     values: ContainerResources,
@@ -85,7 +86,10 @@ impl Survey {
             if self.all_namespaces && git.is_of_other_branch(&waiting.commit).await {
                 continue;
             }
-            let rollback = command("rollback", &waiting.workload).to_data();
+
+            // A plain rollback would undo the later run, which may be a hotfix.
+            let source = if waiting.is_last_run { "" } else { " --from git" };
+            let rollback = command("rollback", &waiting.workload).with_flags(source).to_data();
             warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
         }
         for deployed in &self.deployed {
@@ -126,15 +130,19 @@ impl Survey {
         self.untouched.contains(workload) || unchanged.any(|touched| touched.workload == *workload)
     }
 
-    /// The workloads that this branch does not change, but whose last run came from a branch and is not deployed.
-    pub(super) async fn waiting(&self, session: &Session) -> CommandResult<Vec<Waiting>> {
+    /// The workloads whose values this branch does not change, and that have had a run of any branch.
+    pub(super) async fn unchanged_with_git_runs(&self, session: &Session) -> CommandResult<Vec<WorkloadState>> {
         let mut records = self.records(session).await;
         records.retain(|workload, record| {
             self.leaves_values_of(workload) && record.all_runs().iter().any(|run| run.started.is_from_git())
         });
+        WorkloadState::read_all(&session.read_only_snapshot(), records).await
+    }
 
+    /// The workloads that this branch does not change, but whose last run came from a branch and is not deployed.
+    pub(super) async fn waiting(&self, session: &Session) -> CommandResult<Vec<Waiting>> {
         let mut waiting = Vec::new();
-        for present in WorkloadState::read_all(&session.read_only_snapshot(), records).await? {
+        for present in self.unchanged_with_git_runs(session).await? {
             let Some(live) = &present.workload else { continue };
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {
@@ -145,6 +153,7 @@ impl Survey {
                         workload: present.reference.clone(),
                         label: present.reference.label(self.has_namespaces()),
                         run: *run,
+                        is_last_run: present.record.run.as_ref().is_some_and(|last| last.started.run == *run),
                         commit: commit.to_owned(),
                         values,
                     });

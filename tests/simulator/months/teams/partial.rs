@@ -102,6 +102,37 @@ async fn a_value_that_its_team_has_changed_is_taken_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dropped_decrease_is_rolled_back_after_a_rewrite_of_the_branch() {
+    let mut teams = Teams::with_two_cuts().await;
+    teams.expect("rollout -n shop --from git", 0).await;
+    teams
+        .site
+        .world
+        .sandbox
+        .behave(CART.namespace, CART.name, |behavior| behavior.resize_delay = Duration::from_secs(3));
+    teams.expect("rollout -n store --from git --timeout 1s", 5).await;
+
+    teams.site.commit(teams.site.main(), WEB, |manifest| manifest["metadata"]["labels"]["team"] = "a".into());
+    teams.site.forge.push_deployed();
+    teams.propose(&[WEB, CART], Key::CpuRequest, CUT_CPU);
+
+    teams.merge_the_rest().await;
+    teams.assert_has(CART, INITIAL_CPU);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_decrease_under_a_hotfix_is_not_forgotten() {
+    let mut teams = Teams::with_two_cuts().await;
+    teams.expect(ROLLOUT, 0).await;
+    teams.expect("rollout -n store deployment/cart --set app=limits.memory=1Gi", 0).await;
+    teams.site.commit_amount(&teams.site.forge.clone_path(), CART, Key::CpuRequest, INITIAL_CPU);
+
+    let list: Value = serde_json::from_str(&teams.expect(DROP, 0).await.output.stdout).unwrap();
+    assert_eq!(list["toRollBack"][0]["name"], CART.name);
+    teams.expect("rollback store/deployment/cart --from git", PARTIALLY_DONE).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ambiguous_manifest_does_not_stop_the_others() {
     let mut teams = Box::pin(Teams::start(1, WITH_NAMESAKE)).await;
     teams.propose(&[WEB, CART], Key::CpuRequest, CUT_CPU);
