@@ -39,16 +39,25 @@ impl Droppable {
 }
 
 impl BranchFacts<'_> {
-    pub(super) fn droppable(&self, written: &BranchValues) -> Droppable {
+    pub(super) fn droppable(&self, written: &BranchValues, pods: &[PodView]) -> Droppable {
+        let is_unwell = self.is_unwell(pods);
         let all = Droppable::all_of(written).values;
         Droppable {
-            values: all.settings().filter(|one| !self.undoes_decrease(&one.slot)).collect(),
-            keeps_undo: all.settings().any(|one| self.undoes_decrease(&one.slot)),
+            values: all.settings().filter(|one| !self.undoes_decrease(&one.slot, is_unwell)).collect(),
+            keeps_undo: all.settings().any(|one| self.undoes_decrease(&one.slot, is_unwell)),
         }
     }
 
-    /// Whether the branch returns to at least the amount before a decrease, which no hotfix has replaced.
-    fn undoes_decrease(&self, slot: &Slot) -> bool {
+    /// A new pod that is not ready beside ready ones may only be starting.
+    fn is_unwell(&self, pods: &[PodView]) -> bool {
+        let own = pods.iter().filter(|pod| self.workload.owns(pod) && pod.is_live()).collect::<Vec<_>>();
+        let has_ready_pod = own.iter().any(|pod| pod.is_ready());
+        own.iter().any(|pod| !pod.is_ready() && (pod.is_resized_by_kapr() || !has_ready_pod))
+    }
+
+    /// Whether the branch returns to at least the amount before a decrease, which no hotfix has replaced. If the pods are
+    /// unwell, a part of the way counts too.
+    fn undoes_decrease(&self, slot: &Slot, is_unwell: bool) -> bool {
         let old = self.branch.base.amount(slot);
         let new = self.branch.head.amount(slot);
         if Direction::of(slot.key, old, new) != Direction::Raise || self.is_stale(slot) {
@@ -59,7 +68,7 @@ impl BranchFacts<'_> {
             self.standing.all_restored().is_some_and(|restored| new.is_some() && restored.values.amount(slot) == new);
         let timeline = self.standing.timelines.iter().find(|timeline| timeline.slot == *slot);
         let cuts = timeline.zip(old).map(|(timeline, amount)| timeline.cuts_to(amount)).unwrap_or_default();
-        is_restored || cuts.iter().any(|cut| Direction::of(slot.key, cut.old, new) != Direction::Cut)
+        is_restored || cuts.iter().any(|cut| is_unwell || Direction::of(slot.key, cut.old, new) != Direction::Cut)
     }
 
     /// The deployed branch, if it has changed one of the same values, or another one where the merge has a conflict. Git

@@ -268,7 +268,7 @@ impl Review {
             before: branch.base.clone(),
             after: branch.head.clone(),
             requests: facts.requests_change(),
-            droppable: facts.droppable(written),
+            droppable: facts.droppable(written, pods),
             overtaken_by: facts.overtaking_branch(&changed),
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
