@@ -6,7 +6,8 @@ use super::review::Proposed;
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::warn;
-use crate::core::model::workload::WorkloadRef;
+use crate::cluster::resources::workloads;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::safety::unhealthy_refusal;
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::Record;
@@ -97,8 +98,11 @@ async fn without_record(args: &CommitArgs, session: &Session, recorded: &[Status
     let listed =
         listed.inspect_err(|error| session.warn(&[format!("not checked: workloads without a run: {}", error.error)]));
 
-    let others =
-        listed.unwrap_or_default().into_iter().filter(|workload| recorded.iter().all(|row| row.workload != *workload));
+    // The survey of the branch reports CronJobs that cannot be listed.
+    let cron_jobs = workloads::list(&session.connection.read, WorkloadKind::CronJob, namespace, "").await;
+    let all = listed.unwrap_or_default().into_iter().chain(cron_jobs.unwrap_or_default());
+
+    let others = all.filter(|workload| recorded.iter().all(|row| row.workload != *workload));
     others
         .map(|workload| {
             new_row(RecordOwner { workload, uid: String::new() }, Ok(Record::default()), LeaseHolder::Vacant)

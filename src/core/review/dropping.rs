@@ -1,7 +1,5 @@
 //! Which values may be left out of a branch, so that the other workloads can be merged.
 
-use std::collections::BTreeSet;
-
 use super::facts::BranchFacts;
 use super::{Review, Untested};
 use crate::core::model::pod::PodView;
@@ -31,7 +29,7 @@ impl Droppable {
     }
 
     /// Every value that the branch changes.
-    fn all_of(branch: &BranchValues) -> Self {
+    pub(crate) fn all_of(branch: &BranchValues) -> Self {
         let changed = branch.changed_slots();
         let all = branch.base.settings().chain(branch.head.settings());
         Self { values: all.filter(|one| changed.contains(&one.slot)).collect(), keeps_undo: false }
@@ -70,15 +68,19 @@ impl BranchFacts<'_> {
         let cuts = timeline.zip(old).map(|(timeline, amount)| timeline.cuts_to(amount)).unwrap_or_default();
         is_restored || cuts.iter().any(|cut| is_unwell || Direction::of(slot.key, cut.old, new) != Direction::Cut)
     }
+}
 
-    /// The deployed branch, if it has changed one of the same values, or another one where the merge has a conflict. Git
-    /// cannot merge changes of neighboring lines.
-    pub(super) fn overtaking_branch(&self, changed: &BTreeSet<Slot>) -> Option<String> {
-        let BranchValues { base, head, deployed, merged, deployed_branch, .. } = self.branch;
-        let slots = base.settings().chain(deployed.settings()).map(|setting| setting.slot);
-        let mut of_team = slots.filter(|slot| ![base.amount(slot), head.amount(slot)].contains(&deployed.amount(slot)));
-        of_team.any(|slot| changed.contains(&slot) || merged.is_none()).then(|| deployed_branch.clone())
-    }
+/// The reason to take a workload out, if the deployed branch has changed one of the same values, or another one where
+/// the merge has a conflict. Git cannot merge changes of neighboring lines.
+pub(crate) fn overtaking(written: &BranchValues) -> Option<String> {
+    let branch = written.defaulted();
+    let changed = &branch.changed_slots() | &written.changed_slots();
+    let BranchValues { base, head, deployed, merged, deployed_branch, .. } = &branch;
+
+    let slots = base.settings().chain(deployed.settings()).map(|setting| setting.slot);
+    let mut of_team = slots.filter(|slot| ![base.amount(slot), head.amount(slot)].contains(&deployed.amount(slot)));
+    let is_overtaken = !changed.is_empty() && of_team.any(|slot| changed.contains(&slot) || merged.is_none());
+    is_overtaken.then(|| format!("its resources have changed on {deployed_branch}"))
 }
 
 /// The decreases among proposed `values` for which `--require-canary` would refuse a branch.

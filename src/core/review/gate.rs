@@ -192,8 +192,7 @@ impl Review {
                 Action::Refuse(objection.clone())
             };
         }
-        if let Some(deployed) = self.overtaken_by.as_ref().filter(|_| !self.droppable.values.is_empty()) {
-            let reason = format!("its resources have changed on {deployed}");
+        if let Some(reason) = self.overtaking.clone().filter(|_| !self.droppable.values.is_empty()) {
             return Action::TakeOut { values: self.droppable.values.clone(), reasons: vec![reason] };
         }
         if self.rejections.is_empty() {

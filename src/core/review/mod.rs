@@ -37,7 +37,7 @@ pub(crate) mod proposal;
 mod retraction;
 
 pub(crate) use self::decision::{Decision, Untested};
-pub(crate) use self::dropping::{Droppable, untestable_cuts};
+pub(crate) use self::dropping::{Droppable, overtaking, untestable_cuts};
 use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
@@ -83,8 +83,8 @@ pub(crate) struct Review {
     /// What a hold depends on, if that cannot be checked.
     hold_doubt: Option<String>,
     pub droppable: Droppable,
-    /// The deployed branch, if its team has changed the values there.
-    overtaken_by: Option<String>,
+    /// See [`overtaking`].
+    overtaking: Option<String>,
     checkout: Checkout,
     pinned: Option<String>,
     /// `None` for an object that is new or goes away.
@@ -140,7 +140,7 @@ impl Review {
             not_held: None,
             hold_doubt: None,
             droppable: Droppable::default(),
-            overtaken_by: None,
+            overtaking: None,
             checkout: Checkout::default(),
             pinned: None,
             new_pods: Some(NewPods::Replaced),
@@ -269,7 +269,7 @@ impl Review {
             after: branch.head.clone(),
             requests: facts.requests_change(),
             droppable: facts.droppable(written, pods),
-            overtaken_by: facts.overtaking_branch(&changed),
+            overtaking: overtaking(written),
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),

@@ -9,7 +9,7 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
-use crate::core::review::{Action, Droppable, Gate};
+use crate::core::review::{Action, Droppable, Gate, overtaking};
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::engine::adopt::preflight::Selected;
 use crate::engine::preflight::PreflightFailure;
@@ -79,7 +79,7 @@ fn require_open_branch(checkout: Checkout) -> CommandResult<()> {
 }
 
 impl Survey {
-    /// The unreadable workloads, and the refused `CronJob`s and custom resources.
+    /// The unreadable workloads, and the refused or overtaken `CronJob`s and custom resources.
     fn other_blockers(&self) -> BTreeMap<WorkloadRef, Blocker> {
         let mut blockers = BTreeMap::new();
         for (workload, problem) in &self.unreadable {
@@ -96,6 +96,13 @@ impl Survey {
             {
                 let droppable = Droppable::cuts_of(&other.source.values);
                 blockers.insert(other.reference.clone(), Blocker { reason: objection.to_string(), droppable });
+            }
+        }
+
+        for other in &self.other_sources {
+            if let Some(reason) = overtaking(&other.source.values) {
+                let droppable = Droppable::all_of(&other.source.values);
+                blockers.insert(other.reference.clone(), Blocker { reason, droppable });
             }
         }
         blockers
