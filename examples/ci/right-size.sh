@@ -366,11 +366,13 @@ require_mergeable() {
 }
 
 take_out() { # [--drop-blocked]
-  local before dropped refs=("HEAD:refs/heads/$branch")
+  local before dropped code=0 refs=("HEAD:refs/heads/$branch")
   before=$(git rev-parse HEAD)
   fetch
-  # If every workload is blocked, only the rejected values are taken out.
-  commit "$scope" --from git "$@" -o json >"$scratch/commits" || commit "$scope" --from git -o json >"$scratch/commits"
+  commit "$scope" --from git "$@" -o json >"$scratch/commits" || code=$?
+  # If every workload is blocked, only the rejected values are taken out. Any other error gets a second try.
+  [ "$code" != 7 ] || set --
+  [ "$code" = 0 ] || commit "$scope" --from git "$@" -o json >"$scratch/commits"
   mapfile -t dropped < <(jq -r "$name"'{workload: .toRollBack[]?} | name' "$scratch/commits")
   [ "${#dropped[@]}" = 0 ] || kapr rollback "${dropped[@]}" --from git --yes || has_incomplete_rollback=true
   [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
