@@ -20,8 +20,9 @@ pub struct FleetArgs {
     pub max_failed: Option<MaxFailed>,
     /// Roll each failed workload back, and go on with the others
     ///
-    /// No further workload starts once at least 5, and more than a quarter of those started, have failed. Decreases are
-    /// counted apart from increases. With --require-canary, a refused workload is skipped.
+    /// The fleet stops only if at least five workloads have failed, and they are more than a quarter of those started.
+    /// Decreases and increases are counted separately. With --require-canary, a refused workload is skipped. Cannot be
+    /// used with --max-failed.
     #[arg(long, conflicts_with = "max_failed")]
     pub keep_going: bool,
     #[command(flatten)]

@@ -91,7 +91,7 @@ pub struct CommitArgs {
     pub all_values: bool,
     /// With --from git: also take out every workload for which adopt would refuse the merge
     ///
-    /// Their values are not denied, so they can be proposed again. A value that undoes a decrease stays.
+    /// This denies nothing, so values that have not failed can be proposed again. A value that undoes a decrease stays.
     #[arg(long, requires = "from")]
     pub drop_blocked: bool,
     /// With -f or --drop-blocked: leave out the decreases that no canary can test
@@ -208,7 +208,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
 
     if args.drop_blocked && items.is_empty() && !has_left_out {
-        write_stderr("nothing to commit: no workload of the branch is blocked\n");
+        write_stderr("nothing to commit: none of the selected workloads is blocked\n");
     } else if args.selection.from.is_some() && !args.drop_blocked && items.is_empty() && !some_not_planned {
         write_stderr("nothing to commit: the branch has no rejected values\n");
     }

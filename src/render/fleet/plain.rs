@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::base::level::Level;
 use crate::core::rollout::event::Event as RunEvent;
-use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted};
+use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted, MaxFailed};
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
@@ -106,7 +106,11 @@ impl Reporter<FleetEvent> for Plain {
                 self.members.clone_from(members);
                 self.steps = vec![ShownSteps::default(); members.len()];
                 let workloads = text::plural(members.len(), "workload");
-                let line = format!("{workloads}, {}; failure budget {max_failed}", super::concurrency_text(started));
+                let budget = match max_failed {
+                    MaxFailed::UntilCommonCause => "keeps going after a failure".to_owned(),
+                    MaxFailed::Count(_) | MaxFailed::Percent(_) => format!("failure budget {max_failed}"),
+                };
+                let line = format!("{workloads}, {}; {budget}", super::concurrency_text(started));
                 for line in std::iter::once(line).chain(analysis_lines(members)) {
                     self.sink.write(&log_line(at, "fleet", &text::sanitize(&line)));
                 }

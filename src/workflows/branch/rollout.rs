@@ -131,8 +131,9 @@ async fn runs(
     let mut specs = Vec::new();
     for Touched { workload, source, review } in &survey.touched {
         let Some(review) = review else { continue };
+        let fails_preflight = matches!(Gate::Rollout { require_canary: false }.action(review), Action::Refuse(_));
         match survey.gate.action(review) {
-            Action::Refuse(objection) if review.target.is_empty() || skips_refused => {
+            Action::Refuse(objection) if review.target.is_empty() || (skips_refused && !fails_preflight) => {
                 errors.push(survey.placed(objection.into_error(workload.clone()).into(), workload));
             }
             // The preflight of its run asks the gate again, so a refused workload has a row in the result.

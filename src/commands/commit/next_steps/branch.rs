@@ -91,9 +91,11 @@ impl Checkout {
 
         match state.stage {
             BranchStage::NeedsCanary => {
-                steps.push(self.on_whole_branch("rollout", state, args) + " --verify --keep-going")
+                steps.push(self.on_whole_branch("rollout", state, args) + " --verify --keep-going");
             }
-            BranchStage::Blocked if args.drop_blocked => steps.push("once no workload blocks the merge:".to_owned()),
+            BranchStage::Blocked if args.drop_blocked && args.selection.workload.is_empty() => {
+                steps.push("once no workload blocks the merge:".to_owned());
+            }
             BranchStage::Blocked => {
                 // It prints the remaining steps.
                 steps.push(self.on_whole_branch("commit", state, args) + " --drop-blocked");
