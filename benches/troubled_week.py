@@ -24,6 +24,8 @@ SCRIPT = Path(__file__).resolve().parent.parent / "examples/ci/right-size.sh"
 BRANCH = "right-size/all"
 OLD_CPU = "90m"
 TEAM_CPU = "120m"
+# With --verify alone, a workload that has no data when the run is planned gets a canary that checks only readiness.
+CHECKS = "--verify --analyze auto"
 PACE = "--pause 1s --min-ready 2s --lookback 20s --collection-lag 0s --analysis-timeout 20s --resize-timeout 40s"
 MAX_COMMANDS = 6
 
@@ -171,7 +173,7 @@ def change_on_main(workloads: list[Workload]) -> None:
 def follow_printed_commands() -> None:
     """Runs the README's two commands after the approval, and then only those that kapr prints."""
     shell("git pull --ff-only")
-    rollout = f"rollout -A --from git --verify --keep-going {PACE} --yes"
+    rollout = f"rollout -A --from git {CHECKS} --keep-going {PACE} --yes"
     [commit] = re.findall(r"^to merge the rest +(.*)", shell(f"kubectl kapr {rollout}"), re.MULTILINE)
     print(f"a repeated rollout sends {measure(f'{KAPR} {rollout}', exit_code=8).requests} requests", flush=True)
 
@@ -227,7 +229,7 @@ def main() -> None:
             if arguments.by_hand:
                 follow_printed_commands()
             else:
-                shell(f"bash {SCRIPT} apply --verify --keep-going {PACE}")
+                shell(f"bash {SCRIPT} apply {CHECKS} --keep-going {PACE}")
         judge(before)
 
 
