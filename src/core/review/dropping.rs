@@ -4,7 +4,7 @@ use super::facts::BranchFacts;
 use super::{Review, Untested};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Slot};
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::branch::values::BranchValues;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::{Direction, lowered};
@@ -19,17 +19,21 @@ pub(crate) struct Droppable {
 }
 
 impl Droppable {
-    /// For an object whose past is unknown, so that any increase may undo a decrease.
+    /// For an object whose past is unknown, so that any increase may undo a decrease. An increase is included only if the
+    /// deployed branch has replaced that value.
     pub(crate) fn cuts_of(branch: &BranchValues) -> Self {
         let all = Self::all_of(branch).values;
         let cuts = all.settings().filter(|one| {
-            Direction::of(one.slot.key, branch.base.given(&one.slot), branch.head.given(&one.slot)) == Direction::Cut
+            let old = branch.base.given(&one.slot);
+            let new = branch.head.given(&one.slot);
+            let is_replaced = ![old, new].contains(&branch.deployed.given(&one.slot));
+            is_replaced || Direction::of(one.slot.key, old, new) == Direction::Cut
         });
         Self { values: cuts.collect(), keeps_undo: false }
     }
 
     /// Every value that the branch changes.
-    pub(crate) fn all_of(branch: &BranchValues) -> Self {
+    fn all_of(branch: &BranchValues) -> Self {
         let changed = branch.changed_slots();
         let all = branch.base.settings().chain(branch.head.settings());
         Self { values: all.filter(|one| changed.contains(&one.slot)).collect(), keeps_undo: false }
@@ -38,6 +42,10 @@ impl Droppable {
 
 impl BranchFacts<'_> {
     pub(super) fn droppable(&self, written: &BranchValues, pods: &[PodView]) -> Droppable {
+        if self.workload.reference.kind == WorkloadKind::CronJob {
+            return Droppable::cuts_of(written);
+        }
+
         let is_unwell = self.is_unwell(pods);
         let all = Droppable::all_of(written).values;
         Droppable {

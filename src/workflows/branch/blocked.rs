@@ -101,7 +101,7 @@ impl Survey {
 
         for other in &self.other_sources {
             if let Some(reason) = overtaking(&other.source.values) {
-                let droppable = Droppable::all_of(&other.source.values);
+                let droppable = Droppable::cuts_of(&other.source.values);
                 blockers.insert(other.reference.clone(), Blocker { reason, droppable });
             }
         }
