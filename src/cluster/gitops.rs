@@ -19,8 +19,8 @@ use crate::core::rollout::adopt::chart_keys::{InstalledRelease, RenderedObject};
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
-/// How far back a hotfix is recognized. Each revision has a copy of the chart.
-const EARLIER_REVISIONS: usize = 3;
+/// How far back a hotfix is recognized. Helm keeps ten revisions by default.
+const EARLIER_REVISIONS: usize = 9;
 
 /// A custom resource as JSON. If `namespace` is `None`, it is looked up in the `argocd` namespace, then in all.
 pub(crate) async fn get_custom_resource(

@@ -10,9 +10,7 @@ use super::glob::{Glob, Wildcards};
 use super::owner::{SourceResolver, application_sources};
 use crate::repository::files::{Edits, Files, Snapshot, folder, join};
 use crate::repository::json::{self, items, string};
-use crate::repository::render::build::{ChartSource, ChartValuesFile};
-
-const WILDCARDS: [char; 3] = ['*', '?', '['];
+use crate::repository::render::build::{ChartSource, ChartValuesFile, WILDCARDS};
 
 static VARIABLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$\$|\$\{[A-Za-z0-9_]+\}|\$[A-Za-z0-9_]+").expect("the pattern is valid"));
@@ -31,6 +29,14 @@ pub(super) struct ArgoSource<'a> {
 pub(super) struct ValuesFiles {
     pub files: Vec<String>,
     pub chart_files: Vec<ChartValuesFile>,
+}
+
+/// The `--set-file` values.
+#[derive(Default)]
+pub(super) struct FileParameters {
+    pub read: BTreeMap<String, Value>,
+    /// The names of those whose files are not in the work tree.
+    pub unread: Vec<String>,
 }
 
 #[derive(PartialEq)]
@@ -66,15 +72,17 @@ impl ArgoSource<'_> {
         found
     }
 
-    /// The `--set-file` values whose files are in the work tree.
-    pub(super) fn file_parameters(&self, chart: &ChartSource) -> BTreeMap<String, Value> {
+    pub(super) fn file_parameters(&self, chart: &ChartSource) -> FileParameters {
         let snapshot = Snapshot { files: self.files, edits: &Edits::new() };
-        let mut parameters = BTreeMap::new();
+        let mut parameters = FileParameters::default();
         for parameter in items(&self.source["helm"]["fileParameters"]) {
+            let name = string(&parameter["name"]).to_owned();
             if let Some(Location::WorkTree(file)) = self.locate(string(&parameter["path"]), chart)
                 && let Some(text) = snapshot.text(&file)
             {
-                parameters.insert(string(&parameter["name"]).to_owned(), text.into());
+                parameters.read.insert(name, text.into());
+            } else {
+                parameters.unread.push(name);
             }
         }
         parameters

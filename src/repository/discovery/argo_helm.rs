@@ -42,6 +42,7 @@ pub(super) fn argo_helm(argo: ArgoSource<'_>, chart: ChartSource) -> Build {
     let owner = argo.owner;
     let helm = &argo.source["helm"];
     let ValuesFiles { files, chart_files } = argo.values_files(&chart);
+    let from_files = argo.file_parameters(&chart);
 
     let mut values = json!({});
     match &helm["valuesObject"] {
@@ -68,7 +69,8 @@ pub(super) fn argo_helm(argo: ArgoSource<'_>, chart: ChartSource) -> Build {
         files,
         chart_files,
         values,
-        parameters: items(&helm["parameters"]).iter().map(parameter).chain(argo.file_parameters(&chart)).collect(),
+        parameters: items(&helm["parameters"]).iter().map(parameter).chain(from_files.read).collect(),
+        unread_parameters: from_files.unread,
         chart,
         capabilities,
         skips_schema: helm["skipSchemaValidation"] == true,

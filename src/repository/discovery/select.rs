@@ -410,19 +410,26 @@ impl<'a> Lookup<'a> {
                 .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
             return builds.collect();
         };
-        let has_values = !installed.is_empty();
-        if !has_values && !charts.is_empty() {
+        if installed.is_empty() && !charts.is_empty() {
             return charts.iter().map(|chart| self.helm_build(&default_values(chart))).collect();
         }
 
-        let mut files =
-            if has_values { installed.matching_files() } else { installed.empty_files(self.release_name()) };
+        let mut files = self.possible_values_files(installed);
         if self.options.file.is_none() {
-            drop_files_of_other_releases(&mut files, self.release_name(), &self.live.release_names);
             installed.prefer_equal(&mut files, self.desired, |file, snapshot| {
                 InstalledValues { snapshot, ..installed }.values_of(file)
             });
         }
         files.into_iter().map(|file| self.helm_build(file)).collect()
+    }
+
+    /// The files that no stable value of a plain Helm release contradicts.
+    pub(crate) fn possible_values_files(&self, installed: InstalledValues<'a>) -> Vec<&'a str> {
+        let mut files =
+            if installed.is_empty() { installed.empty_files(self.release_name()) } else { installed.matching_files() };
+        if self.options.file.is_none() {
+            drop_files_of_other_releases(&mut files, self.release_name(), &self.live.release_names);
+        }
+        files
     }
 }

@@ -41,7 +41,7 @@ pub struct Placement {
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
     pub unverified: Option<String>,
-    /// Names each input of the source that kapr cannot read.
+    /// Names each input of the source that kapr cannot read, and a choice of source that it cannot prove.
     pub unread: Vec<String>,
     /// All or part of the chart was not rendered.
     pub is_unrendered: bool,

@@ -32,6 +32,8 @@ pub struct Manifests {
     pub components: Vec<String>,
     /// Components that the owner requires, and that are not in the work tree.
     pub missing_components: Vec<String>,
+    /// Jsonnet files that the owner deploys beside the `entries`.
+    pub jsonnet: Vec<String>,
     /// Overrides the namespace of every object.
     pub namespace: Option<String>,
     /// Flux's post-build substitutions.
@@ -59,6 +61,8 @@ pub struct HelmBuild {
     pub values: Value,
     /// `--set` values, which override everything.
     pub parameters: BTreeMap<String, Value>,
+    /// The names of the `--set-file` values whose files are not in the work tree.
+    pub unread_parameters: Vec<String>,
     /// Those that the owner passes in place of the cluster's.
     pub capabilities: Capabilities,
     /// The values are not validated against the chart's schema.
@@ -96,6 +100,9 @@ impl HelmfileEnvironment {
     }
 }
 
+/// The characters that make the path of a values file a pattern.
+pub(crate) const WILDCARDS: [char; 3] = ['*', '?', '['];
+
 /// Why the render of a directory with a plugin is missing or incomplete.
 pub(crate) fn plugin_reason(path: &str) -> String {
     format!("{} is rendered by an Argo CD plugin", if path.is_empty() { "." } else { path })
@@ -106,7 +113,34 @@ fn is_external(file: &str) -> bool {
     file.contains("://") || file.contains('$')
 }
 
+fn outside_repository(kind: &str, name: &str) -> String {
+    match name.split_once("://") {
+        Some((scheme, _)) => format!("a {kind} comes from {scheme}://, which kapr does not read"),
+        None if name.contains(['?', '@']) => format!("a {kind} comes from a URL, which kapr does not read"),
+        None => format!("the {kind} {name} is not in this repository"),
+    }
+}
+
+impl Manifests {
+    fn unread_reason(&self) -> Option<String> {
+        if let Some(component) = self.missing_components.first() {
+            return Some(outside_repository("component", component));
+        }
+        Some(format!("kapr does not run the Jsonnet of {}", self.jsonnet.first()?))
+    }
+}
+
 impl HelmBuild {
+    fn unread_reason(&self) -> Option<String> {
+        if let Some(file) = self.files.iter().rfind(|file| is_external(file)) {
+            return Some(outside_repository("values file", file));
+        }
+        if let Some(pattern) = self.chart_files.iter().find(|file| file.path.contains(WILDCARDS)) {
+            return Some(format!("kapr does not expand {} inside a downloaded chart", pattern.path));
+        }
+        Some(outside_repository("file of the parameter", self.unread_parameters.first()?))
+    }
+
     /// Whether both have the same chart, and take the same values files from it.
     pub(crate) fn has_chart_of(&self, other: &Self) -> bool {
         self.chart == other.chart && self.unknown_chart == other.unknown_chart && self.chart_files == other.chart_files
@@ -175,16 +209,11 @@ impl Build {
 
     /// Names an input that the owner reads and a render leaves out. A URL is not shown, as it may contain credentials.
     pub fn unread_reason(&self) -> Option<String> {
-        let (kind, name) = match self {
-            Self::Manifests(manifests) => ("component", manifests.missing_components.first()?),
-            Self::Helm(helm) => ("values file", helm.files.iter().rfind(|file| is_external(file))?),
-            Self::Unsupported(_) => return None,
-        };
-        Some(match name.split_once("://") {
-            Some((scheme, _)) => format!("a {kind} comes from {scheme}://, which kapr does not read"),
-            None if name.contains(['?', '@']) => format!("a {kind} comes from a URL, which kapr does not read"),
-            None => format!("the {kind} {name} is not in this repository"),
-        })
+        match self {
+            Self::Manifests(manifests) => manifests.unread_reason(),
+            Self::Helm(helm) => helm.unread_reason(),
+            Self::Unsupported(_) => None,
+        }
     }
 
     /// A short name for messages.

@@ -253,6 +253,15 @@ fn the_file_that_equals_the_installed_values_is_preferred(#[case] other: &str) {
     installed(&[("a.yaml", other), ("b.yaml", &values)], &values).edit(&["b.yaml"]);
 }
 
+#[rstest]
+#[case::lookalike("replicas: 9\n", 1)]
+#[case::ruled_out("replicas: 9\nenv: prod\n", 0)]
+#[ignore = "needs helm"]
+fn a_choice_by_volatile_values_is_named(#[case] other: &str, #[case] notes: usize) {
+    let tree = installed(&[("prod.yaml", other), ("test.yaml", "replicas: 2\n")], "replicas: 2\n");
+    assert_eq!(tree.place().unwrap().unread.len(), notes);
+}
+
 #[test]
 fn a_hotfix_does_not_make_the_release_another_environment() {
     let mut tree = installed(&[("prod.yaml", "replicas: 9\n"), ("test.yaml", "replicas: 2\n")], "replicas: 2\n");

@@ -54,6 +54,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         parameters: [("tag".to_owned(), json!("v1"))].into(),
         capabilities: Capabilities::default(),
         skips_schema: false,
+        unread_parameters: Vec::new(),
         helmfile: None,
     };
     let installed_release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
