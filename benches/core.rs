@@ -91,6 +91,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             resized_by: None,
             resized_at: None,
             is_resized_by_hand: false,
+            slots_resized_by_hand: Box::default(),
             containers: [("app".into(), container(initial["app"]))].into_iter().collect(),
         };
         (uid, view)
@@ -158,6 +159,7 @@ fn started_rollout(count: usize) -> Rollout {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,

@@ -28,7 +28,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
 use crate::core::record::journal::{Entry, Record};
 use crate::engine::preflight::PreflightRunner;
-use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
+use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity, StatusReader};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::PrometheusClients;
 use crate::render::connection_flags::ConnectionFlags;
@@ -86,6 +86,15 @@ const HOLD_INFORMER_THRESHOLD: usize = 3;
 const MAX_WRITE_ATTEMPTS: usize = 10;
 
 impl Session {
+    pub(crate) fn status_reader(&self) -> StatusReader<'_, KubeStore> {
+        StatusReader {
+            cluster: &self.cluster,
+            store: &self.store,
+            clock: &self.clock,
+            server_minor: self.version.minor,
+        }
+    }
+
     /// Connects and reads the server version.
     pub async fn open(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
         progress::during(Self::mode_of(output), "connecting", None, Self::connect(kube, output, verb)).await

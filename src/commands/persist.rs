@@ -136,7 +136,10 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         Err(error @ ClusterError::Forbidden { .. }) => (Vec::new(), Some(error.to_string())),
         Err(error) => return Err(error.into()),
     };
+    // The policies can be shown to a role that may not read the pods.
+    let status = Box::pin(session.status_reader().get(&workload)).await;
     let view = PersistView {
+        next: status.map(|status| status.next).unwrap_or_default(),
         flags: &session.connection_flags,
         workload: &reference,
         record: &record,

@@ -19,9 +19,13 @@ use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::{ConflictingController, WorkloadRef};
 use crate::core::record::journal::Record;
+use crate::core::record::lease::LeaseHolder;
 use crate::core::status::followup::Purpose;
+use crate::core::status::next_step::{CurrentState, Next, Observed};
 use crate::core::status::report::{LiveWorkload, ReleaseReport, Report, ReportInputs, ReportScope, RunReport};
+use crate::core::status::reports::Reports;
 use crate::engine::final_check;
+use crate::engine::next_step::remedy_facts;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::report;
 use crate::render::status::list::StatusRow;
@@ -105,7 +109,8 @@ async fn workload_report(args: &ReportArgs, session: &Session, reference: &Workl
     }
 
     let live = read_live(session, reference, &record).await;
-    let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live };
+    let next = next_step(session, reference, &record, &holder, &live).await;
+    let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live, next: &next };
     let run_report = RunReport::of(inputs, args.run, session.clock.now())
         .map_err(|recorded_runs| no_run_error(reference, args.run, &recorded_runs))?;
     let runs = verified(args, session, vec![(inputs, run_report)]).await?;
@@ -203,8 +208,13 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session, rows: Vec<S
     session.start_pod_informers(records.iter().map(|(workload, ..)| workload));
     let live_workloads = records.iter().map(|(workload, record, _)| read_live(session, workload, record));
     let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
+    let mut steps = Vec::new();
     for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
-        let inputs = ReportInputs { workload, record, holder, live };
+        steps.push(next_step(session, workload, record, holder, live).await);
+    }
+
+    for (((workload, record, holder), live), next) in records.iter().zip(&live_workloads).zip(&steps) {
+        let inputs = ReportInputs { workload, record, holder, live, next };
         // Adds nothing for a record without a run, such as one with only denied revisions.
         runs.extend(RunReport::of(inputs, None, session.clock.now()).map(|run| (inputs, run)));
     }
@@ -243,4 +253,25 @@ async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) 
         Ok(None) => LiveWorkload::Gone,
         Err(error) => LiveWorkload::Unreadable(error.to_string()),
     }
+}
+
+async fn next_step(
+    session: &Session,
+    reference: &WorkloadRef,
+    record: &Record,
+    holder: &LeaseHolder,
+    live: &LiveWorkload,
+) -> Next {
+    let LiveWorkload::Present { workload, pods } = live else {
+        let run = record.run.as_ref().filter(|_| *live != LiveWorkload::Gone);
+        return run.map(|run| Next::of_record(reference, run, holder)).unwrap_or_default();
+    };
+
+    let now = session.clock.now();
+    let persisted = record.seen_persisted(workload, now);
+    let record = persisted.as_ref().unwrap_or(record);
+    let observed =
+        Observed { workload, record, holder, reports: &Reports::default(), server_minor: session.version.minor, now };
+    let state = CurrentState::of(observed, pods.values());
+    state.next_step(&Box::pin(remedy_facts(&session.cluster, &state)).await)
 }

@@ -15,11 +15,16 @@ use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, W
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
 use crate::core::model::pod::current_usage::CurrentUsage;
-use crate::core::model::resources::Amounts;
+use crate::core::model::resources::{Amounts, Slot};
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
 use crate::core::record::journal::{Record, RunStarted, RunSummary, RunTask, UnwellPods};
+use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
+use crate::core::status::next_step::{CurrentState, Next, Observed};
+use crate::core::status::remedy::RemedyFacts;
+use crate::core::status::report::LiveWorkload;
+use crate::core::status::reports::Reports;
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub(crate) fn parse_resources(text: &str) -> Resources {
@@ -91,6 +96,7 @@ pub(crate) fn run_started() -> RunStarted {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,
@@ -183,6 +189,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         resize_in_progress: None,
         resized_by: None,
         is_resized_by_hand: false,
+        slots_resized_by_hand: Box::default(),
         resized_at: None,
         eviction: None,
         containers,
@@ -242,4 +249,25 @@ pub(crate) fn hpa_on(name: &str, keys: &[ResourceKey]) -> ConflictingController 
         targets: keys.iter().map(target).collect(),
         ..Hpa::default()
     })
+}
+
+/// The next step that a report of this workload is given.
+pub(crate) fn next_step(record: &Record, live: &LiveWorkload, now: jiff::Timestamp) -> Next {
+    let LiveWorkload::Present { workload, pods } = live else { return Next::default() };
+    let observed = Observed {
+        workload,
+        record,
+        holder: &LeaseHolder::Vacant,
+        reports: &Reports::default(),
+        server_minor: 37,
+        now,
+    };
+    CurrentState::of(observed, pods.values()).next_step(&RemedyFacts::default())
+}
+
+/// Gives the pod the `managedFields` of a resize by kubectl.
+pub(crate) fn mark_resized_by_hand(pod: &mut PodView, key: ResourceKey) {
+    pod.resized_by = Some("kubectl-patch".into());
+    pod.is_resized_by_hand = true;
+    pod.slots_resized_by_hand = [Slot { container: "app".to_owned(), key }].into();
 }

@@ -4,13 +4,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::clock::Clock;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::Record;
 use crate::core::rollout::final_check::FinalCheck;
-use crate::core::rollout::undo::Undo;
 use crate::store::RecordOwner;
 
 /// How long the end of a run retries failed reads.
@@ -45,27 +42,11 @@ pub(crate) async fn read_cached(
     Ok(Some((workload, pods)))
 }
 
-/// What the workload shows after a run.
-pub(super) struct AfterRun {
-    pub check: FinalCheck,
-    /// Only after a requested rollback.
-    pub undo: Option<Undo>,
-}
-
-impl From<FinalCheck> for AfterRun {
-    fn from(check: FinalCheck) -> Self {
-        Self { check, undo: None }
-    }
-}
-
-/// The final check of a run that has just ended. `was_held` is set if this process found its workload held.
-pub(super) async fn after_run(
+/// The workload and its pods after a run. `Err` is the final check of one that is gone or cannot be read.
+pub(super) async fn read_after_run(
     cluster: &KubeCluster,
-    clock: &dyn Clock,
     owner: &RecordOwner,
-    record: &Record,
-    was_held: bool,
-) -> AfterRun {
+) -> Result<(WorkloadView, Vec<PodView>), FinalCheck> {
     let retry_until = Instant::now() + RETRY_PERIOD;
     let read = async {
         loop {
@@ -75,15 +56,10 @@ pub(super) async fn after_run(
             }
         }
     };
-    let (workload, pods) = match timeout(READ_TIMEOUT, read).await {
-        Err(_) => return FinalCheck::Unknown { reason: "the API server did not answer".to_owned() }.into(),
-        Ok(Err(error)) => return FinalCheck::Unknown { reason: error.to_string() }.into(),
-        Ok(Ok(None)) => return FinalCheck::WorkloadGone.into(),
-        Ok(Ok(Some(live))) => live,
-    };
 
-    let now = clock.now();
-    let check = FinalCheck::of(record, &workload, pods.iter(), now);
-    let check = if was_held { check.expecting_release(&workload) } else { check };
-    AfterRun { check, undo: Undo::after_rollback(record, &workload, &pods, now) }
+    match timeout(READ_TIMEOUT, read).await {
+        Err(_) => Err(FinalCheck::Unknown { reason: "the API server did not answer".to_owned() }),
+        Ok(Err(error)) => Err(FinalCheck::Unknown { reason: error.to_string() }),
+        Ok(Ok(live)) => live.ok_or(FinalCheck::WorkloadGone),
+    }
 }

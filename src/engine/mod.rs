@@ -14,6 +14,7 @@ pub(crate) mod final_check;
 pub(crate) mod followup;
 mod journal;
 mod lease;
+pub(crate) mod next_step;
 mod persist;
 mod pod_cache;
 pub mod preflight;

@@ -10,19 +10,15 @@ use futures::StreamExt;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::EngineError;
 use super::pod_cache::PodCache;
+use super::{EngineError, next_step};
 use crate::clock::Clock;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 use crate::core::record::lease::{LeaseHolder, LeaseView};
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
-use crate::core::status::remedy::quota::QuotaExcess;
-use crate::core::status::remedy::{Remedy, RemedyFacts};
-use crate::core::status::trouble::TroubleKind;
 use crate::core::status::{Status, status};
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 
@@ -83,40 +79,23 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         let mut status = self.build_status(&workload.reference, stored, &pods, &observed, None, &BTreeMap::new());
         status.no_usage = no_usage;
         status.reports = reports.of(&workload.reference);
-        // Only the suggested command depends on this read, so its errors are ignored.
-        if let Some(values) = status.values_to_adopt(&workload.template)
-            && let Ok(Some(snapshot)) = self.cluster.snapshot(&workload.reference).await
-        {
-            status.check_adoption(&snapshot, &values);
-        }
         Ok(status)
     }
 
     /// Finds what is wrong, and reads what the next step depends on.
     pub(crate) async fn diagnose(&self, status: &mut Status, workload: &WorkloadView) {
-        status.find_troubles(Some(workload), self.clock.now());
-        status.choose_remedy(workload, &RemedyFacts::default(), self.server_minor);
+        let state = status.state(workload, self.server_minor, self.clock.now());
+        let mut facts = next_step::remedy_facts(self.cluster, &state).await;
+        facts.adoption_refusal = next_step::adoption_refusal(self.cluster, &state, &facts).await;
+        let next = state.next_step(&facts);
+        let helm_upgrade = next_step::helm_upgrade(self.cluster, &state, &next).await;
+        let remedy = state.remedy(&facts);
 
-        let namespace = &workload.reference.namespace;
-        let mut facts = RemedyFacts { now: self.clock.now(), ..RemedyFacts::default() };
-        if let Some(excess) = status.troubles.iter().find_map(|one| QuotaExcess::parse(one.cause.message.as_ref()?)) {
-            facts.quota = self.cluster.quota_amounts(namespace, excess.quota).await;
-        }
-        if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::OomKilled { .. })) {
-            facts.heaps = self.cluster.heaps_of(namespace, pod).await.unwrap_or_default();
-        }
-        if let Some(pod) = status.pod_with(|kind| matches!(kind, TroubleKind::Unschedulable { .. })) {
-            facts.nodes = self.cluster.nodes_for(namespace, pod).await.unwrap_or_default();
-        }
-        if matches!(status.remedy, Some(Remedy::RaiseLimit(_) | Remedy::RaiseInTemplate(_) | Remedy::AddHeadroom(_))) {
-            facts.max_limits = self.cluster.limit_ranges(namespace).await.unwrap_or_default().container.max;
-            facts.own_nodes = self.cluster.nodes_named(namespace, status.nodes_of_guaranteed_pods()).await;
-        }
-        status.choose_remedy(workload, &facts, self.server_minor);
-
-        if status.next_commands().iter().any(Suggestion::is_for_helm) {
-            status.helm_upgrade = self.cluster.helm_upgrade(workload, &status.standing.values()).await;
-        }
+        status.troubles = state.troubles;
+        status.remedy = remedy;
+        status.next = next;
+        status.helm_upgrade = helm_upgrade;
+        status.adoption_refusal = facts.adoption_refusal;
     }
 
     /// The status of a deleted workload whose record has not been garbage-collected yet.

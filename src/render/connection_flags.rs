@@ -195,11 +195,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case(" --from git --hold", "kubectl kapr adopt --from git --offline --hold")]
-    #[case(" --all", "kubectl kapr adopt --all")]
-    fn a_command_that_reads_the_branch_repeats_the_checkout(#[case] own: &str, #[case] want: &str) {
+    #[case(Suggestion::kapr("adopt").reading_git().with_flags(" --hold"), "kubectl kapr adopt --from git --offline --hold")]
+    #[case(Suggestion::kapr("adopt").with_flags(" --all"), "kubectl kapr adopt --all")]
+    fn a_command_that_reads_the_branch_repeats_the_checkout(#[case] own: Suggestion, #[case] want: &str) {
         let flags = ConnectionFlags::default().with_checkout(" --offline".into());
-        assert_eq!(flags.show(Suggestion::kapr("adopt").with_flags(own)), want);
+        assert_eq!(flags.show(own), want);
     }
 
     #[rstest]
@@ -259,7 +259,7 @@ mod tests {
     fn a_suggestion_without_a_namespace_gets_that_of_the_command_line() {
         let flags = ConnectionFlags { namespace: Some("shop".to_owned()), ..ConnectionFlags::default() };
         assert_eq!(flags.show(Suggestion::kapr("check").with_flags(" --grant")), "kubectl kapr check -n shop --grant");
-        assert_eq!(flags.show(Suggestion::kapr("status").with_flags(" -A")), "kubectl kapr status -A");
+        assert_eq!(flags.show(Suggestion::kapr("status").in_all_namespaces()), "kubectl kapr status -A");
         assert_eq!(flags.show(Suggestion::kapr("status").in_namespace("pay")), "kubectl kapr status -n pay");
     }
 }

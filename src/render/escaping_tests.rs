@@ -347,7 +347,7 @@ fn pages(
         record,
         holder: LeaseHolder::Unknown(payload.into()),
         uid: String::new(),
-        subcommands: None,
+        next: None,
         final_check: None,
         follow_up: None,
     });

@@ -195,7 +195,6 @@ impl EventScript {
             remaining_edit: None,
             other_decreases: Vec::new(),
             still_unwell: Vec::new(),
-            standing_values: ContainerResources::new(),
             template_restored: false,
             restored_persistence: ContainerResources::new(),
             final_check: None,

@@ -12,6 +12,8 @@ use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Record, Stage, outcome_name};
 use crate::core::record::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
+use crate::core::status::next_step::{Next, NextStep};
+use crate::render::command_label::DEPLOY_AS_USUAL;
 use crate::render::connection_flags::ConnectionFlags;
 
 /// An installed policy and its role.
@@ -39,6 +41,7 @@ pub(crate) struct PersistView<'a> {
     /// The revision that an admission policy would write on the next template update, according to a dry run. `None` if
     /// there is none or the dry run failed.
     pub pending_revision: Option<String>,
+    pub next: Next,
     pub now: Timestamp,
     pub flags: &'a ConnectionFlags,
 }
@@ -70,8 +73,12 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
         page.field("policies", "none");
     }
     page.gap();
-    if !view.policies.is_empty() {
-        page.hints("next", [command("persist clear", view.workload)]);
+    match &view.next.step {
+        NextStep::Deploy(_) => page.field("next", DEPLOY_AS_USUAL),
+        step => page.hints("next", step.commands().iter().cloned()),
+    }
+    if !view.policies.is_empty() && view.policies.iter().all(|policy| policy.role.is_inert()) {
+        page.hints("clean up", [command("persist clear", view.workload)]);
     }
     page.into_text()
 }
@@ -175,5 +182,6 @@ pub(crate) fn json(view: &PersistView<'_>) -> Value {
         "nextChangeBrings": view.pending_revision,
         "policies": view.policies.iter().map(policy_json).collect::<Vec<_>>(),
         "policiesUnknown": view.read_error,
+        "next": view.next.commands(),
     })
 }

@@ -312,7 +312,7 @@ fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
 }
 
 fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> Suggestion {
-    command("rollout", workload).with_flags(&format_set_flags(values)).with_flags(" --persist=adopt")
+    command("rollout", workload).with_flags(&format_set_flags(values)).adopting()
 }
 
 /// A manifest to print verbatim after the hints.

@@ -143,6 +143,7 @@ impl RecordBuilder {
             not_admitted: None,
             task: RunTask::Rollout,
             limits_fit_usage: false,
+            resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,

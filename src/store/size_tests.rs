@@ -68,6 +68,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,

@@ -62,7 +62,7 @@ pub(crate) fn new_row(
     record: Result<Record, String>,
     holder: LeaseHolder,
 ) -> StatusRow {
-    StatusRow { context: None, workload, uid, record, holder, subcommands: None, final_check: None, follow_up: None }
+    StatusRow { context: None, workload, uid, record, holder, next: None, final_check: None, follow_up: None }
 }
 
 /// The record and lease holder of a workload. The record can outlive a deleted workload.

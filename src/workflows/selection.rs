@@ -232,5 +232,5 @@ pub(crate) fn no_match(args: &SelectionArgs, session: &Session) -> CommandError 
         Some(selector) => format!("no workload in {scope} matches {selector}"),
         None => format!("there is no workload in {scope}"),
     };
-    CommandError::refused(message).hint(Suggestion::kapr("status").with_flags(" -A"))
+    CommandError::refused(message).hint(Suggestion::kapr("status").in_all_namespaces())
 }

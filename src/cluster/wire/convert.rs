@@ -64,6 +64,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         resized_at: meta.resized_at(),
         resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
         is_resized_by_hand: meta.is_resized_by_hand(),
+        slots_resized_by_hand: meta.slots_resized_by_hand(),
         eviction: true_condition("DisruptionTarget").and_then(kubelet_eviction).or_else(|| eviction_in_status(status?)),
         containers: containers(pod, interner),
     })

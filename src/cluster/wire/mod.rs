@@ -2,6 +2,7 @@
 
 pub(crate) mod annotations;
 pub mod convert;
+mod field_set;
 pub mod partial_pod;
 pub(crate) mod partial_workload;
 pub(crate) mod pod_schema;

@@ -11,9 +11,10 @@ use serde::{Deserialize, Deserializer};
 
 use super::annotations::Annotations;
 use crate::cluster::FIELD_MANAGER;
+use crate::cluster::wire::field_set::FieldSet;
 use crate::core::model::pod::{ContainerRole, FractionalBytes};
 use crate::core::model::resources::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{Amounts, Resources};
+use crate::core::model::resources::{Amounts, Resources, Slot};
 
 /// A partially decoded pod.
 #[derive(Clone, Debug, Deserialize)]
@@ -50,10 +51,21 @@ impl Meta {
         self.managed_fields.iter().flatten().filter(|entry| entry.subresource.as_deref() == Some("resize"))
     }
 
-    /// Whether any resize has come from a client other than kapr and a VPA.
+    /// The resizes by clients other than kapr and a VPA.
+    fn hand_resizes(&self) -> impl Iterator<Item = &ManagedFieldsEntry> {
+        self.resizes().filter(|entry| {
+            entry.manager.as_deref().is_some_and(|manager| {
+                manager != FIELD_MANAGER && !manager.contains("vpa") && !manager.contains("updater")
+            })
+        })
+    }
+
     pub(crate) fn is_resized_by_hand(&self) -> bool {
-        let mut managers = self.resizes().filter_map(|entry| entry.manager.as_deref());
-        managers.any(|manager| manager != FIELD_MANAGER && !manager.contains("vpa") && !manager.contains("updater"))
+        self.hand_resizes().next().is_some()
+    }
+
+    pub(crate) fn slots_resized_by_hand(&self) -> Box<[Slot]> {
+        self.hand_resizes().flat_map(|entry| &entry.fields).flat_map(FieldSet::slots).collect()
     }
 
     /// The field manager of the latest resize. Timestamps are whole seconds. In a tie with kapr, the other client is
@@ -66,13 +78,15 @@ impl Meta {
     }
 }
 
-/// An entry of `managedFields`, without its field set.
+/// An entry of `managedFields`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct ManagedFieldsEntry {
     manager: Option<Box<str>>,
     #[serde(default, deserialize_with = "time")]
     time: Option<Timestamp>,
     subresource: Option<Box<str>>,
+    #[serde(rename = "fieldsV1")]
+    fields: Option<FieldSet>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -24,7 +24,13 @@ const META: &[Field] = &[
     Field(13, "ownerReferences", List(&Message(OWNER))),
     Field(17, "managedFields", List(&Message(MANAGED_FIELDS))),
 ];
-const MANAGED_FIELDS: &[Field] = &[Field(1, "manager", Text), Field(4, "time", Time), Field(8, "subresource", Text)];
+const MANAGED_FIELDS: &[Field] = &[
+    Field(1, "manager", Text),
+    Field(4, "time", Time),
+    // Like a quantity, it is a message whose first field has the text.
+    Field(7, "fieldsV1", Quantity),
+    Field(8, "subresource", Text),
+];
 const OWNER: &[Field] = &[Field(4, "uid", Text), Field(6, "controller", Bool)];
 
 const SPEC: &[Field] = &[

@@ -173,7 +173,7 @@ fn last_lines(output: &str, arguments: &[String]) -> Vec<String> {
 }
 
 fn status_of_all() -> Suggestion {
-    Suggestion::kapr("status").with_flags(" -A")
+    Suggestion::kapr("status").in_all_namespaces()
 }
 
 fn write_line(message: &str) {

@@ -145,7 +145,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
         None if args.selection.all => format!("no workload in {} has a run", scope_name(&args.selection, session)),
         None => "none of these workloads exists".to_owned(),
     };
-    Err(CommandError::refused(message).hint(Suggestion::kapr("status").with_flags(" -A")))
+    Err(CommandError::refused(message).hint(Suggestion::kapr("status").in_all_namespaces()))
 }
 
 /// The workloads to hold while the branch is merged. Every cluster must allow the merge.

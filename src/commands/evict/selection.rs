@@ -277,5 +277,6 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));
     let holder = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
-    stored.map(|stored| replacements::warnings(workload, &stored.record, &holder, &pods)).unwrap_or_default()
+    let record = stored.map(|stored| stored.record).unwrap_or_default();
+    replacements::warnings(workload, &record, &holder, &pods)
 }

@@ -12,6 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::policy::Policy;
 use crate::core::status::Status;
+use crate::core::status::next_step::NextStep;
 use crate::core::status::remedy::Remedy;
 use crate::core::status::throttling::Limited;
 use crate::engine::preflight::PreflightDepth;
@@ -77,6 +78,9 @@ pub(super) async fn check_raise(session: &Session, status: &mut Status) -> Comma
     let snapshot = session.read_only_snapshot();
     let report = Box::pin(snapshot.preflight().check(&spec, PreflightDepth::Client)).await;
     if let Some(remedy) = report.ok().and_then(|report| raise.if_refused(&report, &spec)) {
+        if status.fix().is_some() {
+            status.next = NextStep::Fix(Box::new(remedy.clone())).into();
+        }
         status.remedy = Some(remedy);
     }
     Ok(())

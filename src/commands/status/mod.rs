@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 
 use clap::{Args, ValueEnum};
 use futures::stream::{StreamExt as _, iter};
-use jiff::Timestamp;
 
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
@@ -30,13 +29,13 @@ use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;
-use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
-use crate::core::rollout::undo::Undo;
 use crate::core::status::followup::{FollowUp, Purpose};
+use crate::core::status::next_step::{CurrentState, Next, Observed};
 use crate::core::status::overview::SortBy;
-use crate::core::status::{Status, next_subcommands, scheduled_check_exit};
-use crate::engine::StatusReader;
+use crate::core::status::remedy::RemedyFacts;
+use crate::core::status::reports::Reports;
+use crate::core::status::{Status, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::error::{CommandError, CommandResult};
 use crate::render::followup as verdicts;
@@ -45,7 +44,7 @@ use crate::render::status::list::StatusRow;
 use crate::render::status::workload::{self, StatusView};
 use crate::render::status::{json, list as runs};
 use crate::render::term::text::plural;
-use crate::store::{KubeStore, RecordOwner};
+use crate::store::RecordOwner;
 use crate::workflows::contexts::show_each;
 use crate::workflows::followup;
 use crate::workflows::named_pods::workload_to_show;
@@ -121,7 +120,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         return watch::watch_records(session, args.selection.all_namespaces).await;
     };
 
-    let reader = reader(session);
+    let reader = session.status_reader();
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
@@ -144,9 +143,9 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     }
     Box::pin(diagnose(args, session, &mut status, &workload)).await?;
     let needs_attention = follow_up.as_ref().is_some_and(FollowUp::needs_attention);
-    if needs_attention && status.record.active().is_none() {
+    if needs_attention && status.record.active().is_none() && status.fix().is_none() {
         // The follow-up check has the undo, and the values must not be kept.
-        status.subcommands.clear();
+        status.next = Next::default();
     }
     let exit = print_status(args, session, &status, follow_up.as_ref(), &pending, &detached)?;
     Ok(if args.exit_code && needs_attention { exit.max(Exit::ChangesPending) } else { exit })
@@ -172,18 +171,8 @@ async fn diagnose(
         session.warn(throttling.gap.as_slice());
         status.reports.throttled = throttling.by_workload.remove(&workload.reference).unwrap_or_default();
     }
-    Box::pin(reader(session).diagnose(status, workload)).await;
+    Box::pin(session.status_reader().diagnose(status, workload)).await;
     findings::check_raise(session, status).await
-}
-
-/// The read-only status client.
-fn reader(session: &Session) -> StatusReader<'_, KubeStore> {
-    StatusReader {
-        cluster: &session.cluster,
-        store: &session.store,
-        clock: &session.clock,
-        server_minor: session.version.minor,
-    }
 }
 
 /// Prints the status in the requested format.
@@ -287,7 +276,10 @@ async fn read_present(session: &Session, rows: &mut [StatusRow], inventory: Opti
     let mut unlisted = Vec::new();
     for row in rows.iter_mut().filter(|row| row.record.as_ref().is_ok_and(|record| record.run.is_some())) {
         match inventory.and_then(|inventory| inventory.workloads.get(&row.uid)) {
-            Some(listed) => compare(row, &listed.view, &listed.pods, session.clock.now()),
+            Some(listed) => {
+                let reports = inventory.map(|inventory| inventory.reports.of(&row.workload)).unwrap_or_default();
+                compare(row, &listed.view, &listed.pods, &reports, session);
+            }
             None => unlisted.push(row),
         }
     }
@@ -295,7 +287,7 @@ async fn read_present(session: &Session, rows: &mut [StatusRow], inventory: Opti
     session.start_pod_informers(unlisted.iter().map(|row| &row.workload));
     let reads = iter(unlisted).for_each_concurrent(CONCURRENT_READS, |row| async move {
         match read_cached(&session.cluster, &owner_of(row)).await {
-            Ok(Some((workload, pods))) => compare(row, &workload, &pods, session.clock.now()),
+            Ok(Some((workload, pods))) => compare(row, &workload, &pods, &Reports::default(), session),
             Ok(None) => row.final_check = Some(FinalCheck::WorkloadGone),
             Err(error) => row.final_check = Some(FinalCheck::Unknown { reason: error.to_string() }),
         }
@@ -303,21 +295,18 @@ async fn read_present(session: &Session, rows: &mut [StatusRow], inventory: Opti
     reads.await;
 }
 
-fn compare(row: &mut StatusRow, workload: &WorkloadView, pods: &[PodView], now: Timestamp) {
-    let Ok(record) = &row.record else { return };
-    let check = FinalCheck::of(record, workload, pods.iter(), now);
-    let standing = Standing::of(record, Some(workload), pods.iter());
-    let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
+fn compare(row: &mut StatusRow, workload: &WorkloadView, pods: &[PodView], reports: &Reports, session: &Session) {
+    let Ok(record) = &mut row.record else { return };
+    let now = session.clock.now();
+    if let Some(persisted) = record.seen_persisted(workload, now) {
+        *record = persisted;
+    }
 
-    // `status` names the owner.
-    let names_owner = workload.owner().is_some() && standing.todo == Todo::Keep && record.active().is_none();
-    let subcommands = if names_owner {
-        vec!["status"]
-    } else {
-        next_subcommands(workload, record, &row.holder, &standing, &check, &undo)
-    };
-    row.subcommands = Some(subcommands);
-    row.final_check = Some(check);
+    let observed =
+        Observed { workload, record, holder: &row.holder, reports, server_minor: session.version.minor, now };
+    let state = CurrentState::of(observed, pods);
+    row.next = Some(state.next_step(&RemedyFacts::default()));
+    row.final_check = Some(state.check);
 }
 
 /// The warning for rows whose workload or pods could not be read.

@@ -72,7 +72,7 @@ async fn watch_as_documents(session: &Session, workload: WorkloadView) -> Comman
         }
         if status.record.active().is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let ended = until_interrupt(Box::pin(super::reader(session).watch(workload, &mut show))).await?;
+    let ended = until_interrupt(Box::pin(session.status_reader().watch(workload, &mut show))).await?;
     print_error.map_or(Ok(ended), Err)
 }
 
@@ -99,7 +99,7 @@ async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandRe
         }
         if watcher.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let ended = screen.during(until_interrupt(Box::pin(super::reader(session).watch(workload, &mut show)))).await;
+    let ended = screen.during(until_interrupt(Box::pin(session.status_reader().watch(workload, &mut show)))).await;
     let finished = screen.finish();
     if let Some(reason) = gone_reason {
         write_stderr(&format!("{}\n", sanitize(&reason)));

@@ -1,8 +1,7 @@
 //! Warnings and `--off-target` refusals for evictions whose replacement pods would lack a run's values.
 
-use super::selection::is_off_target;
 use crate::core::model::pod::PodView;
-use crate::core::model::resources::{ContainerResources, Resources, contains_values};
+use crate::core::model::resources::{ContainerResources, Resources, Setting, contains_values, format_values};
 use crate::core::model::suggestion::command;
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::workload::WorkloadView;
@@ -10,6 +9,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::refusals::stale_template_error;
 use crate::core::record::journal::{Record, RunStarted, Stage};
 use crate::core::record::lease::{LeaseHolder, operator_of};
+use crate::core::record::standing::Standing;
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]
@@ -104,14 +104,23 @@ pub(crate) fn warnings(
             run.started.run
         ));
     }
-    // Pods that were replaced or changed since the run have no values to lose.
-    let is_on_any_pod = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
-    let Some(started) = effective_run(record).filter(is_on_any_pod) else { return out };
-    let undone = record.run.as_ref().map(|last| &last.undone_edits);
-    if undone.is_some_and(|undone| started.target.settings().all(|value| undone.has(&value))) {
+    let standing = Standing::of(record, Some(workload), pods.iter());
+    let by_hand = standing.unvalidated(&standing.pod_only.by_hand);
+    // The values of a rolled-back run are meant to go.
+    let is_wanted = |value: &Setting| {
+        by_hand.has(value)
+            || standing.values().has(value)
+            || (!record.run.as_ref().is_some_and(|last| last.undone_edits.has(value))
+                && effective_run(record).is_some_and(|run| run.target.has(value)))
+    };
+    let lost = standing.pod_only.all.settings().filter(is_wanted).collect();
+    let Some(differences) = replacement_differences(workload, record, &lost) else { return out };
+
+    let Some(started) = effective_run(record).filter(|_| by_hand.is_empty()) else {
+        let status = command("status", reference).to_data();
+        out.push(format!("The template of {reference} has {differences}: replacement pods lose {}. `{status}` says how to keep that.", format_values(&lost)));
         return out;
-    }
-    let Some(differences) = replacement_differences(workload, record, &started.target) else { return out };
+    };
     let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {

@@ -91,7 +91,8 @@ impl PreflightReport {
     pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
         let mut values = self.trace(spec).values;
         values.extend(self.current_values());
-        lowered_from(&values, spec)
+        let by_hand = self.safety.by_hand.cuts.settings().map(|cut| cut.slot.key);
+        by_hand.chain(lowered_from(&values, spec)).collect()
     }
 
     /// Whether the run lowers a value that a pod has now.
@@ -101,14 +102,23 @@ impl PreflightReport {
 
     /// Whether the run tests lowered values. One that only persists the pods' values does not.
     pub(crate) fn validates_cut(&self, spec: &RunSpec) -> bool {
-        let has_steps = self.plan.has_changes() || self.is_resumed(spec) || self.needs_analysis(spec);
+        let has_steps = self.plan.has_changes()
+            || self.is_resumed(spec)
+            || self.safety.needs_validation
+            || self.needs_analysis(spec);
         has_steps && !self.lowered_values(spec).is_empty()
     }
 
     /// A superseding run always has one, because without it the baseline is unknown.
     pub(super) fn reference(&self, spec: &RunSpec) -> Option<Reference> {
         let current = self.record.active().map(|_| Reference { at: self.at, ..Reference::default() });
-        self.trace(spec).reference.or(current)
+        self.safety
+            .by_hand
+            .reference()
+            .into_iter()
+            .chain(self.trace(spec).reference)
+            .min_by_key(|one| one.at)
+            .or(current)
     }
 
     fn trace(&self, spec: &RunSpec) -> Trace {

@@ -11,6 +11,7 @@ pub mod capacity;
 pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
+pub mod hand_resize;
 pub(crate) mod in_place;
 pub(crate) mod limit_range;
 pub mod next_pod;
@@ -209,6 +210,7 @@ impl PreflightReport {
                 self.plan.has_changes()
                     || !is_persisted
                     || self.safety.accepts_template
+                    || (self.safety.needs_validation && self.plan.eligible().next().is_some())
                     || needs_startup_check(&self.record, spec)
                     || self.needs_analysis(spec)
             }
@@ -445,6 +447,7 @@ impl PreflightReport {
             restarting: self.safety.restarting.clone(),
             rescue: self.safety.rescue.clone(),
             overruled: self.safety.overruled.clone(),
+            resized_by_hand: self.safety.by_hand.values.clone(),
             not_admitted: self.next_pod.objection.as_ref().map(ToString::to_string),
             task: RunTask::Rollout,
             unwell_pods: self.plan.unwell_pods,

@@ -9,6 +9,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
+use crate::core::preflight::hand_resize::HandResize;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
@@ -40,6 +41,9 @@ pub struct SafetyChecks {
     pub lacks_policy: bool,
     /// The template has the recommended values in place of those that stand, so a run records that they are intended.
     pub accepts_template: bool,
+    /// The pods have recommended values that the template lacks, and that no run has validated.
+    pub needs_validation: bool,
+    pub by_hand: HandResize,
     /// The spec of every pod has the recommended values, eligible or not.
     pub is_on_all_pods: bool,
 }

@@ -7,9 +7,10 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::record::standing::lowered;
 
 impl PreflightReport {
-    /// The values of `target` that are below those of any pod.
+    /// The values of `target` that are below those of any pod, or that another client has lowered.
     pub(crate) fn cuts(&self, target: &ContainerResources) -> ContainerResources {
-        lowered(target, self.plan.pods.iter().map(|pod| &*pod.before).collect::<BTreeSet<_>>())
+        let on_pods = lowered(target, self.plan.pods.iter().map(|pod| &*pod.before).collect::<BTreeSet<_>>());
+        on_pods.settings().chain(self.safety.by_hand.cuts.settings()).collect()
     }
 
     /// What the busiest pod uses, in the slot of each cut.

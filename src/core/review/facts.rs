@@ -14,7 +14,7 @@ use crate::core::preflight::in_place::{InPlace, Obstacle};
 use crate::core::record::journal::Record;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::RejectionKind;
-use crate::core::record::standing::{Direction, Standing, lowered};
+use crate::core::record::standing::{Direction, Standing, is_on_pod, lowered};
 use crate::core::status::report::RequestsChange;
 
 /// The values of the branch and of the template are defaulted.
@@ -82,6 +82,16 @@ impl BranchFacts<'_> {
             }
         }
         rejections
+    }
+
+    /// A canary has no pod with the old amounts of these.
+    pub(super) fn uncompared_cuts(&self, changes: &ContainerResources, pods: &[PodView]) -> ContainerResources {
+        let cuts = lowered(&self.standing.untested_by_hand(), [&self.workload.template]);
+        let replicas = pods.iter().filter(|pod| self.workload.has_replica(pod));
+        let uncompared = cuts
+            .settings()
+            .filter(|cut| self.standing.uncompared.has(cut) || replicas.clone().all(|pod| is_on_pod(pod, cut)));
+        uncompared.filter(|cut| changes.has(cut)).collect()
     }
 
     pub(super) fn leftovers(&self, changed: &BTreeSet<Slot>) -> Vec<Leftover> {

@@ -142,6 +142,11 @@ impl Review {
             Some(Objection::UnknownRevision(revision.clone()))
         } else if let Some(Untested::NoPods(values)) = &self.untested_cut {
             Some(Objection::NoPods(values.clone()))
+        } else if !self.uncompared.is_empty() {
+            let values = format_values(&self.uncompared);
+            Some(Objection::UntestedCut(format!(
+                "every pod had {values} before its canary; first roll out the template's values"
+            )))
         } else {
             self.untested_cut.as_ref().map(|cut| Objection::UntestedCut(cut.to_string()))
         }

@@ -91,6 +91,8 @@ pub(crate) struct Review {
     new_pods: Option<NewPods>,
     unvalidated: Option<Unvalidated>,
     untested_cut: Option<Untested>,
+    /// The decreases that another client has already given to every pod.
+    uncompared: ContainerResources,
     rejections: Vec<RejectedValues>,
     /// The merge would take away an increase that git never had.
     loses_increase: bool,
@@ -146,6 +148,7 @@ impl Review {
             new_pods: Some(NewPods::Replaced),
             unvalidated: None,
             untested_cut: None,
+            uncompared: ContainerResources::new(),
             rejections: Vec::new(),
             loses_increase: false,
             to_keep: ContainerResources::new(),
@@ -248,7 +251,8 @@ impl Review {
         untested.extend(facts.exclude_for_new_pods(&mut target, &unproven, pods));
         untested.extend(branch.outside_containers.iter().cloned().map(Untested::NotResizable));
 
-        let rejections = facts.rejections(&unproven);
+        let uncompared = facts.uncompared_cuts(&changes, pods);
+        let rejections = facts.rejections(&unproven.settings().chain(uncompared.settings()).collect());
         let lacks_canary = |setting: &Setting| unproven.has(setting) || !changed.contains(&setting.slot);
         let unvalidated = Unvalidated::of(target.settings().filter(lacks_canary).collect(), &branch.base);
         let objections = [
@@ -272,6 +276,7 @@ impl Review {
             overtaking: overtaking(written),
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
+            uncompared,
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
             other_changes,

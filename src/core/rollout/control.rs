@@ -384,6 +384,7 @@ pub(crate) mod tests {
             not_admitted: None,
             task: RunTask::Rollout,
             limits_fit_usage: false,
+            resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,

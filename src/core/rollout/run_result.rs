@@ -92,10 +92,7 @@ pub struct RunResult {
     /// The pods that were unwell before the raise, and still are.
     #[serde(skip)]
     pub still_unwell: Vec<NamedPod>,
-    /// What the template should have.
-    #[serde(skip)]
-    pub standing_values: ContainerResources,
-    /// Suggested next commands, most likely first.
+    /// The commands of the next step, its alternative, and the follow-up check.
     pub next: Vec<Suggestion>,
 }
 

@@ -4,14 +4,13 @@
 //! It decides what needs attention, and what to run next. Start with [`Status`]. [`followup`] judges whether a cut has
 //! held up, and `report` sums up the runs.
 
-pub(crate) mod adoption;
 pub mod followup;
 pub mod history;
+pub(crate) mod next_step;
 pub(crate) mod overview;
 pub(crate) mod remedy;
 pub(crate) mod report;
 pub mod reports;
-mod suggestions;
 pub(crate) mod throttling;
 pub mod trouble;
 pub(crate) mod watch;
@@ -21,20 +20,18 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use self::adoption::AdoptionBlocker;
 use crate::core::model::pod::current_usage::NoUsage;
 use crate::core::model::pod::has_older_template;
-use crate::core::model::resources::Slot;
-use crate::core::rollout::undo::Undo;
+use crate::core::preflight::error::PreflightError;
+use crate::core::status::next_step::{CurrentState, Next, NextStep, Observed};
 
-pub(crate) use self::suggestions::{admission_objection, next_subcommands, recorded_subcommands};
 use super::model::pod::{ContainerView, PodUid, PodView};
-use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
+use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::workload::managed_by::Deployer;
 use super::model::workload::{WorkloadRef, WorkloadView};
 use super::preflight::argo;
 use crate::core::base::exit::Exit;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, add_helm_upgrade};
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::evidence::{CheckResult, Checks};
@@ -74,7 +71,7 @@ pub struct Status {
     pub values: Vec<(String, ResourceKey)>,
     /// The run's pods in step order, then the others. Ties are sorted by name.
     pub pods: Vec<PodStatus>,
-    /// The template values that differ from the recommendation.
+    /// What a new pod gets in place of the values of the pods and of the last run.
     pub new_pod_values: ContainerResources,
     /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by
     /// name.
@@ -88,14 +85,11 @@ pub struct Status {
     pub helm_upgrade: Option<Suggestion>,
     pub no_usage: Option<NoUsage>,
     pub standing: Standing,
-    /// The subcommands to suggest, before `adoption_blocker` is considered.
-    pub subcommands: Vec<&'static str>,
-    /// `None` if the workload is gone.
-    pub undo: Option<Undo>,
+    pub(crate) next: Next,
     /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
-    pub adoption_blocker: Option<AdoptionBlocker>,
+    pub adoption_refusal: Option<PreflightError>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -131,10 +125,10 @@ impl Drift {
         self.spec != self.policy.or(self.template)
     }
 
-    /// Whether the spec differs from the template or from the status.
-    fn differs(&self) -> bool {
+    /// Whether the spec differs from the status.
+    fn is_unapplied(&self) -> bool {
         let differs_from_spec = |value: Option<u64>| value.zip(self.spec).is_some_and(|(value, spec)| value != spec);
-        self.is_lost_when_replaced() || differs_from_spec(self.allocated) || differs_from_spec(self.actual)
+        differs_from_spec(self.allocated) || differs_from_spec(self.actual)
     }
 }
 
@@ -159,10 +153,28 @@ impl Status {
         self.pods.iter().filter_map(|pod| pod.view.as_ref()).collect()
     }
 
-    /// Finds them again once `reports` has more.
-    pub(crate) fn find_troubles(&mut self, workload: Option<&WorkloadView>, now: Timestamp) {
-        let subject = trouble::Subject { workload, pods: &self.pod_views(), reports: &self.reports, now };
-        self.troubles = subject.troubles(&self.record, &self.standing.cuts(now));
+    /// It is asked again once `reports` has more.
+    pub(crate) fn state<'a>(
+        &'a self,
+        workload: &'a WorkloadView,
+        server_minor: u32,
+        now: Timestamp,
+    ) -> CurrentState<'a> {
+        let Self { record, holder, reports, .. } = self;
+        CurrentState::of(Observed { workload, record, holder, reports, server_minor, now }, self.pod_views())
+    }
+
+    pub(crate) fn fix(&self) -> Option<&remedy::Remedy> {
+        if let NextStep::Fix(fix) = &self.next.step { Some(fix) } else { None }
+    }
+
+    /// Those of the next step, and then its alternative.
+    pub(crate) fn next_commands(&self) -> Vec<Suggestion> {
+        let mut commands = self.next.commands();
+        if let Some(upgrade) = &self.helm_upgrade {
+            add_helm_upgrade(&mut commands, upgrade);
+        }
+        commands
     }
 
     /// `OOMKilled` or `CrashLoopBackOff`, if the pod is listed in `unhealthy`.
@@ -191,14 +203,6 @@ struct NewPodSources<'a> {
     policy: &'a ContainerResources,
 }
 
-impl NewPodSources<'_> {
-    /// With an admission policy, new pods get its overrides instead of the template's values.
-    fn differences_from(self, run: Option<&Run>) -> ContainerResources {
-        let run = run.filter(|run| self.policy.is_empty() && expects_values(&run.stage));
-        run.map(|run| resources::template_differences(&run.started.target, self.template)).unwrap_or_default()
-    }
-}
-
 fn parent_of(workload: &WorkloadView) -> Option<WorkloadRef> {
     let owner = workload.related.first().filter(|_| workload.reference.kind.may_have_parent());
     Some(owner.or(workload.progress.cron_job.as_ref())?.reference.clone())
@@ -213,15 +217,32 @@ pub fn status(
     observation: &Observation<'_>,
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Status {
-    let run = record.run.as_ref();
     let view = observation.workload.view();
     let now = observation.now;
-    let check = |view| FinalCheck::of(&record, view, observation.pods.values(), now);
-    let final_check = view.map_or(FinalCheck::WorkloadGone, check);
+    let record = view.and_then(|view| record.seen_persisted(view, now)).map_or(record, Arc::new);
+    let run = record.run.as_ref();
+    let reports = reports::Reports::default();
+    let observed = view.map(|workload| Observed {
+        workload,
+        record: &record,
+        holder: &holder,
+        reports: &reports,
+        server_minor,
+        now,
+    });
+    let state = observed.map(|observed| CurrentState::of(observed, observation.pods.values()));
+    let next = state.as_ref().map(|state| state.next_step(&remedy::RemedyFacts::default())).unwrap_or_default();
+    let remedy = state.as_ref().and_then(|state| state.remedy(&remedy::RemedyFacts::default()));
+    let (standing, final_check, troubles) = match state {
+        Some(state) => (state.standing, state.check, state.troubles),
+        None => (Standing::of(&record, None, [].iter()), FinalCheck::WorkloadGone, Vec::new()),
+    };
+
     let inspection = run.map(|run| {
         let mut inspection = inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since);
         if let Some(result) = &mut inspection.result {
             result.apply_final_check(final_check.clone(), run.started.policy.allow_unhealthy);
+            result.apply_next(&next, run, &standing);
         }
         inspection
     });
@@ -230,26 +251,20 @@ pub fn status(
         ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
     };
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
-    let keys = displayed_keys(&record, &template, observation);
+    let keys = displayed_keys(&record, &standing, &template, observation);
     let sources = NewPodSources { template: &template, policy: &overrides };
     let pods = pod_statuses(observation, inspection.as_ref(), &keys, sources);
-    let new_pod_values = sources.differences_from(run);
-    let standing = Standing::of(&record, view, observation.pods.values());
-    let undo = view.map(|view| Undo::of(run, &standing, view, observation.pods.values(), observation.now));
-    let suggested = view.zip(undo.as_ref());
-    let suggested =
-        suggested.map(|(view, undo)| next_subcommands(view, &record, &holder, &standing, &final_check, undo));
-    let mut subcommands = suggested.unwrap_or_else(|| vec!["history"]);
-    subcommands.retain(|name| *name != "rollout" || adoption::can_roll_out(&standing, observation, server_minor));
-    let mut status = Status {
-        remedy: None,
+    let expected = run.filter(|run| expects_values(&run.stage)).map(|run| run.started.target.clone());
+    let new_pod_values = standing.pod_only.replacements(&expected.unwrap_or_default());
+
+    Status {
+        remedy,
         helm_upgrade: None,
-        troubles: Vec::new(),
-        reports: reports::Reports::default(),
-        adoption_blocker: adoption::pods_blocker(&record, &standing, observation, server_minor),
+        troubles,
+        reports,
+        adoption_refusal: None,
         standing,
-        subcommands,
-        undo,
+        next,
         required_collision_count: argo::required_collision_count(observation.workload.view(), &record, observation.now),
         unhealthy: final_check.crashed().to_vec(),
         final_check,
@@ -267,12 +282,7 @@ pub fn status(
         values: keys,
         pods,
         new_pod_values,
-    };
-    status.find_troubles(view, now);
-    if let Some(view) = view {
-        status.choose_remedy(view, &remedy::RemedyFacts::default(), server_minor);
     }
-    status
 }
 
 fn pod_statuses(
@@ -326,6 +336,7 @@ fn sort_key(pod: &PodStatus) -> (usize, &str) {
 /// The recommendation's keys, plus any whose spec differs from the template or from the status.
 fn displayed_keys(
     record: &Record,
+    standing: &Standing,
     template: &ContainerResources,
     observation: &Observation<'_>,
 ) -> Vec<(String, ResourceKey)> {
@@ -334,23 +345,16 @@ fn displayed_keys(
         target.iter().flat_map(|(name, resources)| resources.present().map(|(key, _)| (name.clone(), key)));
     let mut keys = recommended.collect::<BTreeSet<_>>();
     let template_only = NewPodSources { template, policy: &ContainerResources::new() };
-    let runs = record.all_runs();
+    keys.extend(standing.pod_only.all.settings().map(|value| (value.slot.container, value.slot.key)));
     let current = observation.workload.view().map(WorkloadView::current_template).unwrap_or_default();
 
     for pod in observation.pods.values() {
-        let is_resized_by_another =
-            !pod.is_resized_by_kapr() && (pod.resized_by.is_some() || (runs.is_empty() && pod.generation > 1));
-        let may_differ = is_resized_by_another || has_older_template(pod, current);
         for (name, container) in &pod.containers {
+            let is_outdated = has_older_template(pod, current) && template.contains_key(&**name);
             for key in ResourceKey::ALL {
-                // Any other difference comes from admission, and a new pod would have it too.
-                let slot = Slot { container: name.to_string(), key };
-                let is_of_run = runs.iter().any(|run| run.started.target.amount(&slot).is_some());
-                let is_comparable = is_of_run
-                    || (may_differ && template.contains_key(&slot.container))
-                    || (pod.is_resized_by_kapr() && template.given(&slot).is_some());
-                if is_comparable && drift(name, key, container, template_only).differs() {
-                    keys.insert((slot.container, key));
+                let drift = drift(name, key, container, template_only);
+                if (pod.generation > 1 && drift.is_unapplied()) || (is_outdated && drift.is_lost_when_replaced()) {
+                    keys.insert((name.to_string(), key));
                 }
             }
         }

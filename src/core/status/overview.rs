@@ -9,10 +9,11 @@ use super::reports::Reports;
 use super::trouble::{Subject, Trouble, TroubleKind};
 use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
-use crate::core::model::resources::{Amounts, ResourceKey, Resources};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::progress::JobState;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
+use crate::core::record::standing::Standing;
 
 /// To rank unused requests, a core counts as 4Gi, as on a general-purpose machine.
 const BYTES_PER_MILLICORE: u64 = (4 << 30) / 1000;
@@ -29,6 +30,8 @@ pub(crate) struct WorkloadOverview {
     pub troubles: Vec<Trouble>,
     /// `Regressed` or `Suspect`, from the follow-up check.
     pub symptom: Option<&'static str>,
+    /// What the pods have from another client, and a new pod would lack.
+    pub resized_by_hand: ContainerResources,
     /// Only for `-o csv`.
     pub containers: BTreeMap<String, ContainerOverview>,
     /// The name of the `CronJob` that owns this Job.
@@ -189,6 +192,7 @@ impl WorkloadOverview {
             memory: ResourceOverview::of(workload, pods, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory),
             troubles: subject.troubles(record, &[]),
             symptom: None,
+            resized_by_hand: resized_by_hand(workload, pods, record),
             containers: BTreeMap::new(),
             cron_job: workload.progress.cron_job.as_ref().map(|owner| owner.reference.name.clone()),
             jobs: Vec::new(),
@@ -241,4 +245,12 @@ impl WorkloadOverview {
 
 const fn weight(millicores: u64, bytes: u64) -> u64 {
     millicores.saturating_mul(BYTES_PER_MILLICORE).saturating_add(bytes)
+}
+
+fn resized_by_hand(workload: &WorkloadView, pods: &[PodView], record: &Record) -> ContainerResources {
+    if !pods.iter().any(|pod| pod.is_resized_by_hand) {
+        return ContainerResources::new();
+    }
+    let standing = Standing::of(record, Some(workload), pods.iter());
+    standing.unvalidated(&standing.pod_only.by_hand)
 }

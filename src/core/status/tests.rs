@@ -32,7 +32,7 @@ fn without_a_run_only_what_differs_is_shown() {
     let by_admission = deployment_status("requests.cpu=20m", vec![pod.clone()]);
     assert_eq!(by_admission.values, []);
 
-    pod.resized_by = Some("kubectl-patch".into());
+    testing::mark_resized_by_hand(&mut pod, ResourceKey::RequestsCpu);
     let same = deployment_status("requests.cpu=25m,requests.memory=64Mi", vec![pod.clone()]);
     assert_eq!(same.values, []);
     let got = deployment_status("requests.cpu=20m,requests.memory=64Mi", vec![pod.clone()]);

@@ -150,6 +150,11 @@ impl PreflightRunner<'_> {
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let safety = self.safety_checks(&workload, &record, &pods, spec).await?;
         let policy = spec.paced_policy(safety.rescue.as_ref(), &record);
+        let before = safety.by_hand.pods_before(&pods, &workload.template);
+        let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| {
+            let owned = before.iter().filter(|pod| workload.owns(pod));
+            plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor)
+        });
         let plan = plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let dry_runs = self.dry_runs(&workload, &plan, &pods, depth);
@@ -158,8 +163,8 @@ impl PreflightRunner<'_> {
             self.node_capacity(namespace, &plan),
             quotas(read, namespace),
             node_autoscalers::of_cluster(read, self.clock.now()),
-            self.runtimes(&workload, &plan, &pods, &record, &mut warnings),
-            Box::pin(self.current_usage(&workload, &pods, spec, depth))
+            self.runtimes(&workload, plan_before.as_ref().unwrap_or(&plan), &before, &record, &mut warnings),
+            Box::pin(self.current_usage(&workload, &before, spec, depth))
         );
         let mut preflight = PreflightReport {
             dry_runs: dry_runs?,

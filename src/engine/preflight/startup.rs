@@ -13,6 +13,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::hand_resize::HandResize;
 use crate::core::preflight::safety::{SafetyChecks, startup_note};
 use crate::core::preflight::startup;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
@@ -37,8 +38,8 @@ impl PreflightRunner<'_> {
         let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
         let check = FinalCheck::of(record, workload, pods.iter(), now);
-        let standing = || Standing::of(record, Some(workload), pods.iter());
-        let do_stand = || contains_values(&standing().values(), values);
+        let standing = Standing::of(record, Some(workload), pods.iter());
+        let do_stand = contains_values(&standing.values(), values);
         // A rollback that has begun must be able to end.
         let is_rolling_back = record.active().is_some_and(Run::is_rolling_back);
         let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
@@ -68,14 +69,16 @@ impl PreflightRunner<'_> {
             } else {
                 None
             },
-            accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand(),
+            accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand,
+            needs_validation: !standing.unvalidated(values).is_empty(),
+            by_hand: HandResize::of(&standing, &workload.template, values, pods),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),
             lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
             startup_warning: startup::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
-            overruled: branch.map(|branch| branch.overruled(&standing().timelines)).unwrap_or_default(),
+            overruled: branch.map(|branch| branch.overruled(&standing.timelines)).unwrap_or_default(),
             rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
             restarting: restarting_containers(&runs, owned, now),
             unhealthy,

@@ -15,7 +15,7 @@ use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
 use crate::core::base::level::Level;
-use crate::core::model::suggestion::{Suggestion, Verb, command, deploy_command};
+use crate::core::model::suggestion::{Purpose, Suggestion, Verb, command, deploy_command};
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::record::run::outcome::{Conclusion, RunOutcome};
 use crate::core::rollout::event::Event;
@@ -125,7 +125,11 @@ impl AdoptReporter {
             );
         } else {
             // `result.next` includes `commit` only if the values did not come from a manifest.
-            for step in result.next.iter().filter(|next| matches!(next.verb, Verb::Commit | Verb::Evict)) {
+            for step in result
+                .next
+                .iter()
+                .filter(|next| matches!(next.verb, Verb::Commit | Verb::Evict) && next.purpose != Purpose::KeepEarlier)
+            {
                 self.shared.lock().add_step(step, &self.flags);
             }
         }

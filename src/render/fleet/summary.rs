@@ -246,7 +246,9 @@ fn cannot_be_kept(item: &FleetItem) -> bool {
 }
 
 fn has_next_step(item: &FleetItem) -> bool {
-    !is_fully_undone(item) && !cannot_be_kept(item)
+    item.outcome.next.as_ref().is_none_or(|next| next.verb != Verb::History)
+        && !is_fully_undone(item)
+        && !cannot_be_kept(item)
 }
 
 /// The next command for a branch of which only a part has passed. That command prints the further ones.
@@ -390,7 +392,7 @@ fn shared_selection<'a>(
 ) -> Option<&'a String> {
     let (_, first) = commands.first()?;
     let differs_in_names = |(item, other): &(&FleetItem, Suggestion)| {
-        let is_by_name = other.has_operands() && other.flags.is_empty() && !other.deploys();
+        let is_by_name = other.has_operands() && other.is_plain();
         is_by_name && other.verb == first.verb && item.member.context == commands[0].0.member.context
     };
     if !covers_all(first, totals, matches) || (commands.len() > 1 && !commands.iter().all(differs_in_names)) {
@@ -441,7 +443,7 @@ fn follow_up_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> Vec<Stri
         let check = Suggestion::kapr("status").with_flags(check_flags);
         let check = match namespaces.first() {
             Some(only) if namespaces.len() == 1 => check.in_namespace(only),
-            _ => check.with_flags(" -A"),
+            _ => check.in_all_namespaces(),
         };
         flags.for_member(context).show(check)
     });

@@ -46,7 +46,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
         }
         Objection::Unvalidated(_) => {
             let rollout = Suggestion::kapr("rollout").in_namespace(&workload.namespace);
-            vec![hint!["to validate them: ", rollout.with_flags(" --from git --verify --keep-going")]]
+            vec![hint!["to validate them: ", rollout.reading_git().with_flags(" --verify --keep-going")]]
         }
         Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out_values(workload)],
         Objection::UnknownRevision(_) => vec!["if it is one of this repository: git fetch --tags".into()],

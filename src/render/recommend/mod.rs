@@ -189,7 +189,7 @@ fn steps_without_history(view: &RecommendView) -> Vec<Hint> {
 
     let status = Suggestion::kapr("status");
     let status =
-        if view.all_namespaces { status.with_flags(" -A") } else { status.in_namespace(&first.workload.namespace) };
+        if view.all_namespaces { status.in_all_namespaces() } else { status.in_namespace(&first.workload.namespace) };
     vec![format!("{step}, or choose values from the current usage:").into(), status.into()]
 }
 

@@ -77,10 +77,11 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "preempted": run.preempted,
         "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),
         "keep": match &run_report.new_pods {
-            NewPodValues::OnThesePodsOnly { persist_command, .. } => Some(persist_command),
+            NewPodValues::OnThesePodsOnly { .. } => run_report.keep_command(),
             NewPodValues::NotApplicable | NewPodValues::NotKnown
             | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
         },
+        "next": run_report.next.commands(),
         "resume": run_report.resume,
         "undo": match &run_report.undo {
             RollbackOption::Command(command) => Some(command),

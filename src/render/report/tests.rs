@@ -108,10 +108,17 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let live = if name == HOSTILE_TEXT {
         LiveWorkload::Unreadable(name.to_owned())
     } else {
-        LiveWorkload::Present { workload: Box::new(record_fixtures::workload()), pods }
+        let mut view = record_fixtures::workload();
+        view.reference.clone_from(&workload);
+        LiveWorkload::Present { workload: Box::new(view), pods }
     };
-    let inputs =
-        ReportInputs { workload: &workload, record: &builder.record, holder: &LeaseHolder::Vacant, live: &live };
+    let inputs = ReportInputs {
+        workload: &workload,
+        record: &builder.record,
+        holder: &LeaseHolder::Vacant,
+        live: &live,
+        next: &crate::core::testing::next_step(&builder.record, &live, jiff::Timestamp::UNIX_EPOCH),
+    };
     Report {
         releases: Vec::new(),
         generated_at: record_fixtures::at(builder.now + 60),

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use super::figures::{Figure, evaluator_description, key_label};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, Resources};
+use crate::core::model::suggestion::{Purpose, Verb};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
@@ -285,29 +286,39 @@ impl Format {
         }
     }
 
-    /// Whether new pods get the values and the command that persists them, or how to resume an unfinished run.
+    /// Whether new pods get the values, and the next step.
     pub(crate) fn next_step(self, run: &RunReport) -> Option<Advice> {
-        Some(match &run.new_pods {
-            // Without a resume command, there is no next step.
-            NewPodValues::NotApplicable => Advice::new("To resume the run:", Some(run.resume.as_deref()?)),
-            NewPodValues::NotKnown => Advice::new("It is unknown whether new pods get these values.", None),
-            NewPodValues::InTemplate => Advice::new("New pods also get these values: the template has them.", None),
-            NewPodValues::WithNextDeploy => Advice::new(
-                "The next deploy writes these values into the template. Until then, new pods may get the old ones.",
-                None,
-            ),
-            NewPodValues::OnThesePodsOnly { template_values, persist_command } => {
+        let of_new_pods = match &run.new_pods {
+            NewPodValues::NotApplicable => String::new(),
+            NewPodValues::NotKnown => "It is unknown whether new pods get these values.".to_owned(),
+            NewPodValues::InTemplate => "New pods also get these values: the template has them.".to_owned(),
+            NewPodValues::WithNextDeploy => {
+                let text =
+                    "The next deploy writes these values into the template. Until then, new pods may get the old ones.";
+                return Some(Advice::new(text, None));
+            }
+            NewPodValues::OnThesePodsOnly { template_values } => {
                 let old = if template_values.is_empty() {
                     "old values".to_owned()
                 } else {
                     self.values_text(template_values)
                 };
-                let text = format!(
-                    "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
-                );
-                Advice::new(&text, Some(persist_command))
+                format!(
+                    "Only the running pods have these values. New pods, such as those of the next deploy, get {old}."
+                )
             }
-        })
+        };
+
+        let Some(command) = run.next.step.commands().first().filter(|_| run.next.step.is_due()) else {
+            return (!of_new_pods.is_empty()).then(|| Advice::new(&of_new_pods, None));
+        };
+        let lead = match command.verb {
+            Verb::Resume => "To resume the run:",
+            _ if command.purpose == Purpose::KeepEarlier => "To keep the values of the earlier runs:",
+            _ if run.keep_command().is_some() => "To keep the new values:",
+            _ => "The next step:",
+        };
+        Some(Advice::new(format!("{of_new_pods} {lead}").trim_start(), Some(&command.to_data())))
     }
 
     /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.

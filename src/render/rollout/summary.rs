@@ -12,8 +12,7 @@ use super::caveats::Detail;
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::suggestion::{Suggestion, Verb};
-use crate::core::record::evidence::CheckResult;
+use crate::core::model::suggestion::{Purpose, Suggestion, Verb};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
@@ -108,14 +107,23 @@ impl Summary {
         lines.push(field("run", self.run_summary(at, result)));
         let decreases = decreases::fields(&result.other_decreases, "", &self.flags);
         lines.extend(decreases.into_iter().map(|line| field(line.label, line.text)));
-        // Only its measurements would add to this result.
-        let has_details = result.checks.metrics != CheckResult::NotChecked && !result.outcome.is_success();
-        lines.extend(self.command_lines(result.next.iter().filter(|next| next.verb != Verb::History || has_details)));
+        // The follow-up check takes the place of the alternative.
+        let has_follow_up = result.next.iter().any(Suggestion::is_follow_up);
+        let is_shown = |next: &&Suggestion| match next.verb {
+            Verb::History => next.purpose == Purpose::Explain,
+            Verb::Rollback => !has_follow_up,
+            _ => true,
+        };
+        lines.extend(self.command_lines(result.next.iter().filter(is_shown)));
         lines
     }
 
     fn headline_and_notes(&self, result: &RunResult) -> Vec<Line> {
-        let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
+        let notes = wording::cause(result)
+            .into_iter()
+            .chain(denial_note(result))
+            .chain(skip_note(result))
+            .chain(new_pods_note(result));
         let notes = notes.chain(wording::final_notes(result)).map(|message| self.note(&message));
         std::iter::once(self.outcome_line(result)).chain(notes).collect()
     }
@@ -181,6 +189,10 @@ fn fields(name: &'static str, values: impl IntoIterator<Item = String>) -> impl 
 
 const fn is_held(result: &RunResult) -> bool {
     matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. }))
+}
+
+fn skip_note(result: &RunResult) -> Option<String> {
+    is_held(result).then(|| "With --skip-analysis, the run resumes without this verdict.".to_owned())
 }
 
 fn denial_note(result: &RunResult) -> Option<String> {

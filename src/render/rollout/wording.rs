@@ -220,6 +220,15 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     if pods == 0 && result.pods.iter().any(|pod| pod.state == PodState::Skipped) && result.is_in_template {
         return format!("the template has {}, but no pod does yet", values_in_prose(&result.target));
     }
+    if pods == 0
+        && result.is_in_template
+        && matches!(result.final_check, Some(FinalCheck::Read { with_values: 1.., .. }))
+    {
+        return format!(
+            "the values are persisted: the template and the new pods have {}",
+            values_in_prose(&result.target)
+        );
+    }
     if pods == 0 {
         return "every step passed, but the resized pods no longer exist".to_owned();
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::Status;
 use crate::core::status::remedy::Remedy;
@@ -29,7 +30,8 @@ pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
         page.line(&text::sanitize(&line));
     }
 
-    let Some(remedy) = &status.remedy else { return };
+    // A fix that has to wait for an undo would be a further command to choose from.
+    let Some(remedy) = status.fix().or(status.remedy.as_ref().filter(|remedy| !remedy.is_fix())) else { return };
     page.line(&text::sanitize(&remedy_heading(status, remedy)));
     for command in remedy.commands() {
         page.line(&format!("  {}", text::sanitize(&flags.show(command.clone()))));
@@ -55,6 +57,8 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
             "container {container} was throttled in {percent}% of its recent periods, at its CPU limit of {}, in up to {count}",
             ResourceKey::LimitsCpu.display(*limit)
         ),
+        TroubleKind::ResizeStalled { state: Stall::Stuck } => format!("a resize is stuck in progress in {count}"),
+        TroubleKind::ResizeStalled { state } => format!("a resize is {state:?} in {count}"),
         TroubleKind::Evicted => format!("the kubelet has evicted {count}"),
         TroubleKind::NotReady => format!("{count} not ready"),
         TroubleKind::Unschedulable { reason } => format!("{count} cannot be scheduled ({reason})"),
@@ -104,6 +108,7 @@ fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
         Remedy::RaiseMaxReplicas(_) => {
             "If more pods can share that load, raise the maximum, also in its manifest".to_owned()
         }
+        Remedy::CancelResize(_) => "To cancel the resize".to_owned(),
         Remedy::RaiseLimit(_) => "To raise the limit".to_owned(),
         Remedy::RaisePodLimit(_) => "To raise the limit of the whole pod, until it is replaced".to_owned(),
         Remedy::RaiseInTemplate(change) => format!("To raise the limit, {change}"),

@@ -15,7 +15,8 @@ use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::FollowUp;
-use crate::core::status::{recorded_subcommands, scheduled_check_exit, state_name, state_since, step_of};
+use crate::core::status::next_step::{Next, NextStep};
+use crate::core::status::{scheduled_check_exit, state_name, state_since, step_of};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::wording;
@@ -32,8 +33,8 @@ pub(crate) struct StatusRow {
     pub holder: LeaseHolder,
     /// The UID of the workload that the record belongs to.
     pub uid: String,
-    /// The subcommands to suggest, once the workload has been read.
-    pub subcommands: Option<Vec<&'static str>>,
+    /// `None` until the workload has been read.
+    pub next: Option<Next>,
     /// `None` until the workload and its pods have been read.
     pub final_check: Option<FinalCheck>,
     /// With `--verify`, if a lowered value stands.
@@ -54,34 +55,16 @@ impl StatusRow {
         let Ok(record) = &self.record else { return true };
         let is_unsettled =
             self.final_check.as_ref().is_some_and(|check| scheduled_check_exit(record, check) != Exit::Done);
-        let has_next_step = record.run.as_ref().and_then(|run| self.action(run)).is_some_and(|next| next != "history");
+        let has_next_step = record.run.as_ref().is_some_and(|run| self.next(run).step.is_due());
         is_unsettled || has_next_step || self.needs_attention()
     }
 
-    /// The most likely subcommand. A persisted run has none, because `status` cannot see whether git has its values.
-    fn action(&self, run: &Run) -> Option<&'static str> {
-        let next = self.next(run).first().copied()?;
-        let has_alarm = self.final_check.as_ref().is_some_and(|check| check.alarm().is_some());
-        let is_done = run.outcome() == Some(&RunOutcome::Persisted) && !has_alarm;
-        (!is_done || !matches!(next, "commit" | "persist status")).then_some(next)
-    }
-
-    /// The subcommands to suggest, most likely first.
-    fn next(&self, run: &Run) -> Vec<&'static str> {
-        match &self.final_check {
-            // No command acts on the record of a deleted workload.
-            Some(FinalCheck::WorkloadGone) => Vec::new(),
-            Some(check) if run.is_ended() && check.keeps_values() => {
-                self.subcommands.iter().flatten().copied().take(1).collect()
-            }
-            // The follow-up check has the undo, and the values must not be kept.
-            Some(_) if run.is_ended() && self.needs_attention() => Vec::new(),
-            Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
-            _ => self
-                .subcommands
-                .clone()
-                .unwrap_or_else(|| recorded_subcommands(&self.workload, None, run, &self.holder)),
+    fn next(&self, run: &Run) -> Next {
+        // No command acts on the record of a deleted workload. The follow-up check prints its own undo.
+        if self.final_check == Some(FinalCheck::WorkloadGone) || (run.is_ended() && self.needs_attention()) {
+            return Next::default();
         }
+        self.next.clone().unwrap_or_else(|| Next::of_record(&self.workload, run, &self.holder))
     }
 }
 
@@ -174,6 +157,14 @@ pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usi
     text
 }
 
+fn next_cell(step: &NextStep) -> String {
+    match step {
+        NextStep::Deploy(_) => "deploy".to_owned(),
+        step if step.is_due() => step.commands().first().map_or_else(|| "status".to_owned(), Suggestion::subcommand),
+        _ => "-".to_owned(),
+    }
+}
+
 fn unreadable(reason: &str) -> String {
     format!("<unreadable: {reason}>")
 }
@@ -216,7 +207,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         pods_cell(status.final_check.as_ref(), run),
         holder,
         text::age_at(state_since(run, &status.holder), now),
-        status.action(run).unwrap_or("-").to_owned(),
+        next_cell(&status.next(run).step),
     ]
 }
 
@@ -312,7 +303,7 @@ pub(crate) fn item(status: &StatusRow) -> Value {
                     "step": step_of(run),
                     "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": status.next(run),
+                    "next": status.next(run).commands().iter().map(Suggestion::subcommand).collect::<Vec<_>>(),
                 })
             });
             out["lastFinished"] = record.compacted.runs.last().map_or(

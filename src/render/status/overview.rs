@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::core::model::pod::current_usage::display_used;
+use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadKind;
@@ -75,6 +76,9 @@ fn label(kind: &TroubleKind) -> &str {
         TroubleKind::MissingPods { .. } => "missing pods",
         TroubleKind::Throttled { .. } => "throttled",
         TroubleKind::HpaAtMaximum { .. } => "HPA at maximum",
+        TroubleKind::ResizeStalled { state: Stall::Infeasible } => "resize Infeasible",
+        TroubleKind::ResizeStalled { state: Stall::Deferred } => "resize Deferred",
+        TroubleKind::ResizeStalled { state: Stall::Stuck } => "resize stuck",
         TroubleKind::Evicted => "Evicted",
         TroubleKind::NotReady => "not ready",
         TroubleKind::NoPods => "no pods",
@@ -88,6 +92,7 @@ pub(super) fn labels(row: &WorkloadOverview) -> Vec<&str> {
     let mut labels = row.troubles.iter().map(|trouble| label(&trouble.kind)).collect::<Vec<_>>();
     let position = row.troubles.iter().take_while(|trouble| trouble.kind.is_failure()).count();
     labels.splice(position..position, row.symptom);
+    labels.extend((!row.resized_by_hand.is_empty()).then_some("resized by hand"));
     labels.dedup();
     labels
 }
@@ -249,6 +254,7 @@ fn row_json(row: &WorkloadOverview) -> Value {
         "memory": amounts_json(ResourceKey::RequestsMemory, &row.memory),
         "findings": row.troubles,
         "inTrouble": row.is_in_trouble(),
+        "resizedByHand": row.resized_by_hand,
     })
 }
 

@@ -9,7 +9,7 @@ use super::list::present_state;
 use super::{findings, pods};
 use crate::core::model::recommendation::revision::SHORT_LENGTH;
 use crate::core::model::suggestion::keeping::owner_advice;
-use crate::core::model::suggestion::{Suggestion, Verb, command, hint};
+use crate::core::model::suggestion::{Purpose, Suggestion, Verb, command, hint};
 use crate::core::preflight::argo::repair_command;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::recheck;
@@ -18,11 +18,10 @@ use crate::core::record::journal::{Persistence, Run, RunSummary, Stage, outcome_
 use crate::core::record::lease::{LeaseHolder, format_holder};
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
 use crate::core::record::standing::Todo;
-use crate::core::rollout::undo::Undo;
-use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::followup::FollowUp;
-use crate::core::status::{PodStatus, Status, admission_objection, state_name, state_since, step_of};
-use crate::render::command_label::command_label;
+use crate::core::status::next_step::{NextStep, admission_objection};
+use crate::core::status::{PodStatus, Status, state_name, state_since, step_of};
+use crate::render::command_label::{DEPLOY_AS_USUAL, command_label};
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
 use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
@@ -181,27 +180,33 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
     if let Some(objection) = admission_objection(&status.record, &status.standing) {
         page.messages("warning", [format!("when their run started, these values could not be kept: {objection}")]);
     }
-    if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
+    if let Some(refusal) = &status.adoption_refusal {
         page.messages("note", [format!("cannot be adopted now: {refusal}")]);
     }
     if status.record.run.as_ref().and_then(Run::outcome).is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));
     }
-    page.messages("note", status.undo.as_ref().and_then(Undo::edit));
+    page.messages("note", status.next.edit.as_ref().filter(|_| status.fix().is_none()));
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
-        if accepts && command.verb == Verb::Rollout {
+        if accepts && command.verb == Verb::Rollout && command.purpose == Purpose::OfVerb {
             "to accept the template's values"
         } else {
             command_label(command)
         }
     };
+    let mut commands = status.next_commands();
     let mut hints = Vec::new();
-    for command in status
-        .next_commands()
-        .into_iter()
-        .filter(|command| status.fix().is_none_or(|fix| !fix.commands().contains(command)))
-    {
+    if matches!(status.next.step, NextStep::Fix(_) | NextStep::Deploy(_)) {
+        // The findings have the commands of a fix.
+        commands.drain(..status.next.step.commands().len());
+        hints.extend(status.fix().is_none().then(|| hint![DEPLOY_AS_USUAL]));
+    } else if status.remedy.as_ref().is_some_and(|remedy| !remedy.is_fix()) {
+        // The findings have the alternative.
+        commands.truncate(status.next.step.commands().len());
+    }
+
+    for command in commands {
         let export = view.flags.without_git(&command);
         let placeholders = export.as_ref().unwrap_or(&command).placeholders();
         hints.push(hint![label(&command), ": ", command]);

@@ -10,6 +10,7 @@ use kapr::cluster::{KubeCluster, KubeLifecycle};
 use kapr::core::analysis::measurement::gate::ServerTiming;
 use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::recommendation::revision::Revision;
+use kapr::core::model::resources::ContainerResources;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
 use kapr::core::record::journal::{Record, RunStarted, RunTask, UnwellPods};
@@ -313,6 +314,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,
         known_rollback: None,

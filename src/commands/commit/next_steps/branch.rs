@@ -6,7 +6,7 @@ use crate::cli::ui::progress::during;
 use crate::commands::commit::CommitArgs;
 use crate::commands::commit::choice::Chooser;
 use crate::commands::commit::output::CommitItem;
-use crate::core::model::suggestion::{FROM_GIT, Suggestion, from_git};
+use crate::core::model::suggestion::{Suggestion, from_git};
 use crate::core::model::workload::spans_namespaces;
 use crate::error::CommandResult;
 use crate::render::term::text::shell_quote;
@@ -69,7 +69,7 @@ impl Checkout {
 
     fn branch_steps(&self, state: &BranchState, args: &CommitArgs) -> Vec<String> {
         let rollback = Suggestion::kapr("rollback").on_each(&state.to_roll_back);
-        let rollback = rollback.map(|rollback| rollback.with_flags(FROM_GIT).with_flags(&self.read_flags(args)));
+        let rollback = rollback.map(|rollback| rollback.reading_git().with_flags(&self.read_flags(args)));
         let mut steps = Vec::from_iter(rollback.map(|rollback| self.flags.show(rollback)));
 
         let branch = self.branch.as_deref().map(shell_quote);

@@ -10,6 +10,7 @@ pub(crate) mod pod_level;
 pub(crate) mod qos;
 pub mod resize;
 pub mod resize_errors;
+pub mod stalled_resize;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::containers::Containers;
 use self::effective_resources::effective_resources;
 use super::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::Slot;
 
 /// The label by which a Deployment's ReplicaSet selects its pods.
 pub(crate) const POD_TEMPLATE_HASH: &str = "pod-template-hash";
@@ -100,6 +102,8 @@ pub struct PodView {
     pub resized_at: Option<Timestamp>,
     /// Some resize has come from a client other than kapr and a VPA.
     pub is_resized_by_hand: bool,
+    /// The values that such a client has written last.
+    pub slots_resized_by_hand: Box<[Slot]>,
     /// Set if the kubelet has ended the pod, as it does when its node runs short of a resource.
     pub eviction: Option<Box<KubeletEviction>>,
     /// Regular containers, sidecars and ordinary init containers by name.

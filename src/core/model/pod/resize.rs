@@ -103,7 +103,7 @@ pub fn classify(view: &PodView, target: &ContainerResources) -> ResizeState {
 }
 
 /// The state that the pod's phase, generation and conditions show, without comparing any values.
-fn classify_by_conditions(view: &PodView) -> ResizeState {
+pub(super) fn classify_by_conditions(view: &PodView) -> ResizeState {
     classify(view, &ContainerResources::new())
 }
 

@@ -1,12 +1,9 @@
 //! The subcommands that keep or restore values, by what manages the workload.
 
-use super::{Suggestion, command, merge_branch};
+use super::{Suggestion, command};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
-
-/// Keeps the values of a run that has taken them from a branch: git has them already, and the merge deploys them.
-pub(crate) const MERGE_BRANCH: &str = "adopt --from git";
 
 /// The subcommand that persists values which exist only on the running pods.
 pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
@@ -19,12 +16,7 @@ pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Optio
     }
 }
 
-/// Whether the subcommand with these flags writes values where an operator would overwrite them, or not read them.
-pub(crate) fn bypasses_operator(subcommand: &str, flags: &str) -> bool {
-    matches!(subcommand, "adopt" | "commit" | MERGE_BRANCH) || flags.contains("--persist=adopt")
-}
-
-/// What to do in place of such a subcommand.
+/// An operator would overwrite what such a subcommand writes, or not read it.
 pub(crate) fn owner_advice(owner: &str) -> String {
     format!("to keep the values, set them in {owner}, which controls the template")
 }
@@ -50,9 +42,6 @@ fn amounts_flag(values: &Resources, section: &str) -> String {
 
 /// A subcommand for the workload. Where a tool manages the manifest, `adopt` needs that tool's deploy command.
 pub(crate) fn suggestion(subcommand: &str, workload: &WorkloadRef, deployer: Option<&Deployer>) -> Suggestion {
-    if subcommand == MERGE_BRANCH {
-        return merge_branch(&workload.namespace);
-    }
     let command = command(subcommand, workload).managed_by(deployer.map(|deployer| deployer.tool));
     command.deploying_with(deployer.filter(|_| subcommand == "adopt"))
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod files;
 pub mod keeping;
+mod sentence;
 pub(crate) mod template_change;
 mod verb;
 
@@ -12,6 +13,8 @@ use std::fmt::{self, Write as _};
 
 use serde::{Serialize, Serializer};
 
+pub use self::sentence::Hint;
+pub(crate) use self::sentence::hint;
 pub use self::verb::Verb;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
@@ -34,8 +37,10 @@ pub struct Suggestion {
     /// The words before the operands, such as `persist status`.
     pub verb: Verb,
     operands: Vec<Operand>,
-    namespace: Option<String>,
-    /// Each with a leading space.
+    scope: Scope,
+    /// Set with `--from git`, to the flags that name the checkout.
+    checkout: Option<String>,
+    /// The other flags, each with a leading space. They are only printed.
     pub flags: String,
     /// The deploy command that follows `--`.
     deploys_with: Option<Box<Self>>,
@@ -52,6 +57,13 @@ enum Operand {
     Workload(WorkloadRef),
 }
 
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Scope {
+    Unnamed,
+    Namespace(String),
+    AllNamespaces,
+}
+
 /// Why a command is suggested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
@@ -60,6 +72,20 @@ pub(crate) enum Purpose {
     IfCommitted,
     Retry,
     FinishUndo,
+    /// A `status` that checks whether lowered values have held up.
+    FollowUp,
+    /// A `rollout` that also adopts its values.
+    Adopt,
+    /// A `rollout` of values that the pods already have.
+    Validate,
+    /// A `rollout` of the template's values.
+    ReturnToTemplate,
+    /// It keeps the values of an earlier run than the last.
+    KeepEarlier,
+    /// A `history` that has the cause of a failure.
+    Explain,
+    /// A `helm upgrade` whose values file the user must name.
+    DeployFile,
 }
 
 impl Suggestion {
@@ -69,7 +95,8 @@ impl Suggestion {
             program,
             verb,
             operands: Vec::new(),
-            namespace: None,
+            scope: Scope::Unnamed,
+            checkout: None,
             flags: String::new(),
             deploys_with: None,
             managed_by: None,
@@ -99,12 +126,49 @@ impl Suggestion {
 
     #[must_use]
     pub fn in_namespace(self, namespace: &str) -> Self {
-        Self { namespace: Some(namespace.to_owned()), ..self }
+        Self { scope: Scope::Namespace(namespace.to_owned()), ..self }
     }
 
     #[must_use]
     pub(crate) fn in_all_namespaces(self) -> Self {
-        Self { namespace: None, flags: format!(" -A{}", self.flags), ..self }
+        Self { scope: Scope::AllNamespaces, ..self }
+    }
+
+    /// Takes the values from the current branch.
+    #[must_use]
+    pub(crate) fn reading_git(self) -> Self {
+        Self { checkout: Some(String::new()), ..self }
+    }
+
+    pub(crate) const fn reads_git(&self) -> bool {
+        self.checkout.is_some()
+    }
+
+    /// Whether it only names its subjects.
+    pub(crate) const fn is_plain(&self) -> bool {
+        self.flags.is_empty() && !self.reads_git() && !self.deploys()
+    }
+
+    /// For a `rollout`.
+    #[must_use]
+    pub(crate) fn adopting(self) -> Self {
+        self.with_flags(" --persist=adopt").with_purpose(Purpose::Adopt)
+    }
+
+    /// Its name in a list, without its subjects and values.
+    pub(crate) fn subcommand(&self) -> String {
+        match self.program {
+            Program::Kapr if self.reads_git() => format!("{}{FROM_GIT}", self.verb),
+            Program::Kapr if self.verb == Verb::Status => format!("{}{}", self.verb, self.flags),
+            Program::Kapr => self.verb.to_string(),
+            // It prints the other program's command.
+            Program::Kubectl
+            | Program::ArgoRollouts
+            | Program::ArgoCd
+            | Program::Flux
+            | Program::Git
+            | Program::Helm => Verb::Status.to_string(),
+        }
     }
 
     /// Names a workload and its namespace.
@@ -142,7 +206,9 @@ impl Suggestion {
     pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
         let command = deployer.map(|deployer| match deployer.tool {
             ManagedBy::ArgoCd | ManagedBy::Flux => Self::of(Program::Git, "push"),
-            ManagedBy::Helm => deploy_command(deployer).with_flags(" --reuse-values -f FILE"),
+            ManagedBy::Helm => {
+                deploy_command(deployer).with_flags(" --reuse-values -f FILE").with_purpose(Purpose::DeployFile)
+            }
         });
         command.into_iter().fold(self, Self::running)
     }
@@ -185,7 +251,7 @@ impl Suggestion {
     /// What the user must fill in.
     pub(crate) fn placeholders(&self) -> Option<&'static str> {
         let upgrade = self.deploys_with.as_ref().filter(|deploy| deploy.program == Program::Helm)?;
-        Some(if upgrade.flags.ends_with(" -f FILE") {
+        Some(if upgrade.purpose == Purpose::DeployFile {
             "CHART is the installed chart version; FILE sets the values"
         } else {
             "CHART is the chart at its installed version"
@@ -199,7 +265,7 @@ impl Suggestion {
 
     /// Whether the branch selects its workloads.
     pub(crate) fn reads_branch(&self) -> bool {
-        self.flags.contains(FROM_GIT) && !self.has_operands()
+        self.reads_git() && !self.has_operands()
     }
 
     pub(crate) const fn deploys(&self) -> bool {
@@ -207,7 +273,7 @@ impl Suggestion {
     }
 
     pub(crate) fn is_follow_up(&self) -> bool {
-        self.verb == Verb::Status && self.flags.starts_with(VERIFY)
+        self.purpose == Purpose::FollowUp
     }
 
     pub(crate) const fn has_operands(&self) -> bool {
@@ -217,7 +283,7 @@ impl Suggestion {
     /// The same command for the workloads that these flags select.
     #[must_use]
     pub(crate) fn selecting(self, flags: &str) -> Self {
-        Self { operands: Vec::new(), namespace: None, helm_upgrade: None, ..self }.with_flags(flags)
+        Self { operands: Vec::new(), scope: Scope::Unnamed, helm_upgrade: None, ..self }.with_flags(flags)
     }
 
     /// Adds the workloads of `other`, if one command can do both.
@@ -228,8 +294,7 @@ impl Suggestion {
         let takes_several = |one: &Self| {
             matches!(one.verb, Verb::Adopt | Verb::Commit | Verb::Resume)
                 && one.workloads().next().is_some()
-                && one.flags.is_empty()
-                && one.deploys_with.is_none()
+                && one.is_plain()
         };
         let can_merge = takes_several(self) && takes_several(other) && self.verb == other.verb;
         if can_merge {
@@ -268,7 +333,12 @@ impl Suggestion {
                 Operand::Workload(workload) => write!(line, " {workload}"),
             };
         }
-        line.extend(self.namespace.iter().filter(|_| !is_qualified).flat_map(|namespace| [" -n ", namespace]));
+        match &self.scope {
+            Scope::Namespace(namespace) if !is_qualified => line.extend([" -n ", namespace]),
+            Scope::AllNamespaces => line.push_str(" -A"),
+            Scope::Namespace(_) | Scope::Unnamed => {}
+        }
+        line.extend(self.checkout.iter().flat_map(|checkout| [FROM_GIT, checkout]));
         line.push_str(&self.flags);
         if let Some(deploy) = &self.deploys_with {
             let _ = write!(line, " -- {}", deploy.format(connection));
@@ -295,19 +365,17 @@ pub(crate) fn add_helm_upgrade(commands: &mut [Suggestion], upgrade: &Suggestion
     }
 }
 
-const VERIFY: &str = " --verify";
-
 /// Checks whether lowered values have held up since their runs.
 pub(crate) fn follow_up() -> Suggestion {
-    Suggestion::kapr("status").with_flags(VERIFY)
+    Suggestion::kapr("status").with_flags(" --verify").with_purpose(Purpose::FollowUp)
 }
 
 /// The flag that takes a command's values from the current branch.
-pub(crate) const FROM_GIT: &str = " --from git";
+const FROM_GIT: &str = " --from git";
 
 /// Runs a kapr subcommand on the values that the current branch changes in a namespace.
 pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
-    Suggestion::kapr(verb).in_namespace(namespace).with_flags(FROM_GIT)
+    Suggestion::kapr(verb).in_namespace(namespace).reading_git()
 }
 
 /// Holds the workloads of a namespace while the user merges the current branch. A record does not know the forge.
@@ -340,108 +408,10 @@ pub(crate) fn deploy_command(Deployer { tool, kind, name, namespace }: &Deployer
         }
         ManagedBy::Helm => Suggestion::of(Program::Helm, "upgrade").operand(name("RELEASE")).operand("CHART"),
     };
-    Suggestion { namespace: namespace.clone(), ..command }
-}
-
-/// A sentence that may contain suggested commands.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Hint(Vec<Part>);
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Part {
-    Text(String),
-    Command(Suggestion),
-}
-
-/// Joins texts, suggestions and hints into one hint.
-macro_rules! hint {
-    ($($part:expr),+ $(,)?) => {
-        [$($crate::core::model::suggestion::Hint::from($part)),+].into_iter().collect::<$crate::core::model::suggestion::Hint>()
-    };
-}
-pub(crate) use hint;
-
-impl Hint {
-    /// Gives this namespace to each command of kapr that has none, and is not for all namespaces.
-    pub(crate) fn in_default_namespace(mut self, namespace: Option<&String>) -> Self {
-        for part in &mut self.0 {
-            if let Part::Command(command @ Suggestion { program: Program::Kapr, namespace: None, .. }) = part
-                && !command.flags.split(' ').any(|flag| flag == "-A")
-            {
-                command.namespace = namespace.cloned();
-            }
-        }
-        self
-    }
-
-    /// Gives `-A` to each command that reads the branch.
-    pub(crate) fn for_whole_branch(mut self) -> Self {
-        for part in &mut self.0 {
-            if let Part::Command(command @ Suggestion { program: Program::Kapr, namespace: Some(_), .. }) = part
-                && command.reads_branch()
-            {
-                *command = command.clone().in_all_namespaces();
-            }
-        }
-        self
-    }
-
-    /// Adds flags after each `--from git`.
-    pub(crate) fn with_checkout(mut self, flags: &str) -> Self {
-        for part in &mut self.0 {
-            if let Part::Command(command) = part {
-                command.flags = command.flags.replacen(FROM_GIT, &format!("{FROM_GIT}{flags}"), 1);
-            }
-        }
-        self
-    }
-
-    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
-    pub fn to_data(&self) -> String {
-        self.format(&|_| String::new())
-    }
-
-    /// See [`Suggestion::format`].
-    pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
-        let format = |part: &Part| match part {
-            Part::Text(text) => text.clone(),
-            Part::Command(command) => command.format(connection),
-        };
-        self.0.iter().map(format).collect()
-    }
-}
-
-impl FromIterator<Self> for Hint {
-    fn from_iter<I: IntoIterator<Item = Self>>(hints: I) -> Self {
-        Self(hints.into_iter().flat_map(|hint| hint.0).collect())
-    }
-}
-
-impl From<String> for Hint {
-    fn from(text: String) -> Self {
-        Self(vec![Part::Text(text)])
-    }
-}
-
-impl From<&str> for Hint {
-    fn from(text: &str) -> Self {
-        text.to_owned().into()
-    }
-}
-
-impl From<Suggestion> for Hint {
-    fn from(command: Suggestion) -> Self {
-        Self(vec![Part::Command(command)])
-    }
+    Suggestion { scope: namespace.clone().map_or(Scope::Unnamed, Scope::Namespace), ..command }
 }
 
 impl Serialize for Suggestion {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.to_data())
-    }
-}
-
-impl Serialize for Hint {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.to_data())
     }

@@ -233,6 +233,9 @@ pub struct RunStarted {
     /// The values that were proposed on its branch, and that a reviewer has raised.
     #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
     pub overruled: ContainerResources,
+    /// What the pods had from another client's resize, and no canary had compared with the template.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub resized_by_hand: ContainerResources,
     /// Admission's objection, at the start, to a template with these values and those that stood.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_admitted: Option<String>,

@@ -105,6 +105,11 @@ pub enum JournalError {
 }
 
 impl Record {
+    /// Whether a run of exactly these values is denied.
+    pub(crate) fn denies(&self, values: &ContainerResources) -> bool {
+        self.compacted.denied.values().any(|denial| denial.target == *values)
+    }
+
     /// Replays appends in the order they were written.
     pub fn replay(
         mut compacted: CompactedHistory,
@@ -228,6 +233,7 @@ impl Record {
             overruled: [].into(),
             not_admitted: None,
             limits_fit_usage: false,
+            resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,
@@ -386,6 +392,7 @@ impl Record {
         self.run = Some(Run {
             startup: started.policy.verify_startup.map(|mode| StartupCheck::Pending { mode }),
             has_trial_pod,
+            was_adopted: false,
             unrestored_template: ContainerResources::new(),
             started,
             at,

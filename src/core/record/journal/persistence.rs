@@ -37,6 +37,14 @@ impl Record {
             .then(|| Entry::Persisted { revision: started.revision.clone() })
     }
 
+    /// With that entry, for a command that writes nothing. `None` if there is none.
+    pub(crate) fn seen_persisted(&self, workload: &WorkloadView, now: Timestamp) -> Option<Self> {
+        let Some(Entry::Persisted { revision }) = self.persisted_entry(workload) else { return None };
+        let mut record = self.clone();
+        record.apply_persisted(&revision, now);
+        Some(record)
+    }
+
     /// The persistence whose values are not in the pod template yet.
     pub(crate) fn pending_persistence(&self) -> Option<&Persistence> {
         self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending())

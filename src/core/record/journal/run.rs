@@ -51,6 +51,8 @@ pub struct Run {
     pub analysis: Option<AnalysisState>,
     /// The run's completed or intended change to the pod template.
     pub adoption: Option<AdoptionState>,
+    /// An adoption has finished, although a rollback may have undone it since.
+    pub was_adopted: bool,
     /// The template's values from before the adoption, if they could not be restored. Otherwise empty.
     pub unrestored_template: ContainerResources,
     /// `None` without `--verify-startup`.
@@ -343,6 +345,7 @@ impl Run {
     fn end(&mut self, outcome: RunOutcome, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
         self.stage = Stage::Ended { outcome, at, not_restored };
         self.adoption = self.adoption.take().and_then(AdoptionState::at_run_end);
+        self.was_adopted |= self.adoption.is_some();
         // A reopened run reports the same preempted pods again until their Events expire, so remove duplicates.
         self.preempted.retain(|pod| !preempted.contains(pod));
         self.preempted.extend(preempted);

@@ -27,6 +27,7 @@
 //! | `metricSet` | | the metrics have cAdvisor's names |
 //! | `needsSignature` | | `resume` does not ask for `--prometheus-sigv4` |
 //! | `overruled` | | a reviewer's value may be lowered again |
+//! | `resizedByHand` | 0.10.0 | every validated decrease counts as compared with the template |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

@@ -54,6 +54,8 @@ pub struct RunSnapshot {
     startup: Option<StartupCheck>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_trial_pod: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_adopted: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     preempted: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -116,6 +118,7 @@ impl RunSnapshot {
             adoption: run.adoption.clone(),
             startup: run.startup.clone(),
             has_trial_pod: run.has_trial_pod,
+            was_adopted: run.was_adopted,
             unrestored_template: run.unrestored_template.clone(),
             preempted: run.preempted.clone(),
             keeps_validation: run.keeps_validation,
@@ -164,6 +167,7 @@ impl RunSnapshot {
             adoption: self.adoption,
             startup: self.startup,
             has_trial_pod: self.has_trial_pod,
+            was_adopted: self.was_adopted,
             unrestored_template: self.unrestored_template,
             preempted: self.preempted,
             keeps_validation: self.keeps_validation,

@@ -72,8 +72,8 @@ impl fmt::Display for Lapse {
 /// Why a workload has no values to keep.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ValuesError {
-    /// `lapse` is that of the last run, if there is one.
-    NoneStand { workload: WorkloadRef, lapse: Option<Box<Lapse>> },
+    /// `lapse` is that of the last run, if there is one. `on_pods` has what another client has resized the pods to.
+    NoneStand { workload: WorkloadRef, lapse: Option<Box<Lapse>>, on_pods: ContainerResources },
     /// The run changed only containers that are injected at admission, which `message` names.
     OnlyInjected { message: String },
 }

@@ -349,6 +349,14 @@ fn inherited(run: &RunSummary, earlier: &[RunSummary], slot: &Slot) -> Option<Va
 /// The amounts that an undone run has replaced in a slot, most frequent first.
 fn amounts_before(run: &RunSummary, fate: Fate, slot: &Slot) -> Vec<u64> {
     let mut amounts = baselines(run, slot).flatten().collect::<Vec<_>>();
+    // What a pod only happened to have is not for a manifest.
+    if !fate.has_passed()
+        && let Some(by_hand) = run.started.resized_by_hand.amount(slot)
+    {
+        let in_template = run.started.template.given(slot);
+        amounts = amounts.into_iter().filter_map(|old| if old <= by_hand { in_template } else { Some(old) }).collect();
+    }
+
     // Such a run only takes values into the template.
     if run.baselines.is_empty() || (changes_no_pod(run) && fate.has_passed()) {
         amounts.extend(run.started.template.given(slot));

@@ -32,6 +32,7 @@
 //! | Since when has a container had its values? | `RetainedRuns::time_in_force` |
 //! | Which values and metrics is a canary compared with? | `RetainedRuns::trace` |
 //! | Has a run tried a value, seen it or brought it? | `RetainedRuns` |
+//! | What do the pods have that a new pod would lack? | `PodOnlyValues` |
 //! | Which amount must a manifest get? | `Ledger` |
 //!
 //! `RetainedRuns` sees only the runs that the record still has, because its answers depend on single pods, and on runs
@@ -45,6 +46,7 @@ pub mod lapse;
 mod ledger;
 mod live;
 mod manifest;
+mod pod_only;
 mod proposal;
 pub(crate) mod source_history;
 pub mod timeline;
@@ -66,6 +68,7 @@ use super::run::outcome::RunOutcome;
 use crate::core::model::pod::{PodView, has_older_template};
 use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::record::standing::pod_only::PodOnlyValues;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -85,6 +88,9 @@ pub struct Standing {
     pub(crate) unmerged: ContainerResources,
     /// The validated values that a command has dropped.
     pub(crate) left_out: ContainerResources,
+    pub(crate) pod_only: PodOnlyValues,
+    /// The validated decreases that the template lacks, and that the pods had from another client before their run.
+    pub(crate) uncompared: ContainerResources,
     pub(crate) timelines: ValueTimelines,
     ledger: Ledger,
 }
@@ -181,6 +187,8 @@ impl Standing {
         standing.lacking = values.settings().filter(is_lacking).collect();
         standing.todo = standing.find_todo(facts);
         standing.unmerged = standing.find_unmerged(facts);
+        standing.pod_only = PodOnlyValues::of(facts);
+        standing.uncompared = standing.find_uncompared(facts);
         standing.is_undoing = standing.restored.as_ref().is_some_and(|restored| {
             RetainedRuns(facts.runs).validated_after(restored.run).all(|run| run.started.task.is_adoption())
         });
@@ -398,7 +406,11 @@ impl Standing {
 
     /// The refusal for a named workload without values.
     pub(crate) fn refusal(&self, workload: &WorkloadRef) -> ValuesError {
-        ValuesError::NoneStand { workload: workload.clone(), lapse: self.last_lapse().cloned().map(Box::new) }
+        ValuesError::NoneStand {
+            workload: workload.clone(),
+            on_pods: self.unvalidated(&self.pod_only.by_hand),
+            lapse: self.last_lapse().cloned().map(Box::new),
+        }
     }
 
     /// A note for each container whose validated values no longer stand.

@@ -94,6 +94,7 @@ impl FinalCheck {
         run.is_some_and(|run| run.started.target == *values)
             && have_values
             && !live.pods.is_empty()
+            && Standing::of(record, Some(workload), pods.iter()).unvalidated(values).is_empty()
             && Self::of(record, workload, pods.iter(), now).problems().is_empty()
     }
 

@@ -1,4 +1,4 @@
-//! What the final check changes in a run's result: its outcome, the pods' states and the suggested commands.
+//! What the final check changes in a run's result: its outcome and the pods' states.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +6,6 @@ use std::sync::Arc;
 use super::FinalCheck;
 use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
-use crate::core::model::suggestion::Verb;
-use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::record::evidence::CheckResult;
 use crate::core::record::evidence::oom::describe_kills;
 use crate::core::record::evidence::problem::{NamedPod, Problem};
@@ -22,9 +20,9 @@ impl RunResult {
     pub(crate) fn apply_final_check(&mut self, check: FinalCheck, allow_unhealthy: bool) {
         let is_reached = matches!(self.outcome, Outcome::Done(_) | Outcome::Partial(_));
         match &check {
-            FinalCheck::Unknown { .. } if is_reached => self.doubt(Outcome::Unknown),
+            FinalCheck::Unknown { .. } if is_reached => self.outcome = Outcome::Unknown,
             FinalCheck::WorkloadGone if is_reached && self.conclusion.is_validated() => {
-                (self.outcome, self.next) = (Outcome::Unconfirmed, Vec::new());
+                self.outcome = Outcome::Unconfirmed;
             }
             FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone => {}
             FinalCheck::Read { with_values, problems, .. } => {
@@ -86,25 +84,10 @@ impl RunResult {
         let is_unconfirmed = matches!(problem, Problem::Unready { .. })
             || matches!(problem, Problem::LacksValues { .. }) && with_values == 0;
         if let Outcome::Done(goal) | Outcome::Partial(goal) = self.outcome {
-            if is_unconfirmed { self.doubt(Outcome::Unconfirmed) } else { self.outcome = Outcome::Partial(goal) }
+            self.outcome = if is_unconfirmed { Outcome::Unconfirmed } else { Outcome::Partial(goal) };
         } else if has_failed && matches!(problem, Problem::KeepsValues { .. }) {
             self.outcome = Outcome::RollbackIncomplete;
         }
-        // These pods are newer than the steps that the run has suggested.
-        let rollback = command("rollback", &self.workload);
-        if matches!(problem, Problem::KeepsValues { .. }) && self.next.iter().all(|next| next.verb != Verb::Rollback) {
-            self.next.insert(0, rollback);
-        }
-    }
-
-    /// Sets an outcome after which nothing should be persisted.
-    fn doubt(&mut self, outcome: Outcome) {
-        let verbs: &[&str] = if self.conclusion.is_validated() { &["status", "rollback"] } else { &["status"] };
-        (self.outcome, self.next) = (outcome, self.commands(verbs));
-    }
-
-    fn commands(&self, verbs: &[&str]) -> Vec<Suggestion> {
-        verbs.iter().map(|verb| command(verb, &self.workload)).collect()
     }
 
     /// Gives the pods this state, unless the result already lists them as exceptions. Returns whether any was not.

@@ -11,7 +11,7 @@ use crate::core::analysis::auto;
 use crate::core::analysis::usage::{UsageHistory, UsageRisk};
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Purpose, Suggestion};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::start_decision::StartDecision;
@@ -433,7 +433,7 @@ impl WorkloadOutcome {
         Self {
             outcome: result.outcome.clone(),
             reason,
-            next: result.next.first().cloned(),
+            next: result.next.iter().find(|next| next.purpose != Purpose::KeepEarlier).cloned(),
             follow_up_flags: result.next.iter().find(|next| next.is_follow_up()).map(|check| check.flags.clone()),
             remaining_edit: result.remaining_edit.clone(),
             other_decreases: result.other_decreases.clone(),

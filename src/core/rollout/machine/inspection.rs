@@ -272,6 +272,7 @@ mod tests {
             adoption: None,
             startup: None,
             has_trial_pod: false,
+            was_adopted: false,
             unrestored_template: ContainerResources::new(),
             preempted: Vec::new(),
             resumed: None,
@@ -381,10 +382,10 @@ mod tests {
         let workload = WorkloadRef { kind: WorkloadKind::Rollout, namespace: "shop".into(), name: "web".into() };
         let mut view = crate::core::testing::workload("requests.cpu=20m");
         view.reference.clone_from(&workload);
-        let (pods, observed) = (BTreeMap::new(), ObservedWorkload::Present(Box::new(view)));
-        let observation = Observation::new(START, &pods, &observed);
-        let inspection = inspect_run(workload, &run, &Record::default(), SERVER_MINOR, &observation, &BTreeMap::new());
-        let next = inspection.result.unwrap().next;
-        assert!(next[0].to_data().ends_with(" -n shop --format json6902 --set app=requests.cpu=25m"), "{next:?}");
+        let live =
+            crate::core::status::report::LiveWorkload::Present { workload: Box::new(view), pods: BTreeMap::new() };
+        let record = Record { run: Some(run), ..Record::default() };
+        let next = crate::core::testing::next_step(&record, &live, START).commands();
+        assert!(next[1].to_data().ends_with(" -n shop --format json6902 --set app=requests.cpu=25m"), "{next:?}");
     }
 }

@@ -16,8 +16,7 @@ mod current_wait;
 mod early_check;
 pub(crate) mod health;
 pub(crate) mod inspection;
-pub(crate) mod next;
-mod persist;
+pub(crate) mod persist;
 pub(crate) mod pods;
 mod progress;
 #[cfg(test)]

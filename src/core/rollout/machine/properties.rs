@@ -117,6 +117,7 @@ impl FakeCluster {
             not_admitted: None,
             task: RunTask::Rollout,
             limits_fit_usage: false,
+            resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
             known_rollback: None,

@@ -1,9 +1,8 @@
-//! Construction of the final result: pod states, the values that new pods get, the exit code and suggested commands.
+//! Construction of the final result: pod states, the values that new pods get and the exit code.
 
 use std::sync::Arc;
 
 use super::adopt::block_values;
-use super::next::{Next, further_raise};
 use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
@@ -11,8 +10,6 @@ use super::reconciler::Rollout;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::resources::{ContainerResources, contains_values, restrict_to_keys, template_differences};
-use crate::core::model::suggestion::keeping;
-use crate::core::model::suggestion::{Verb, follow_up};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::startup;
 use crate::core::record::evidence::Checks;
@@ -24,7 +21,6 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::record::run::policy::OnDeferred;
-use crate::core::record::standing::lowered;
 use crate::core::record::startup::StartupCheck;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::effect::Effect;
@@ -67,22 +63,6 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     };
     let check_scope = CheckScope::of_run(&rollout.run);
     let owner = observation.workload.owner();
-    let Next { commands: mut next, edit, standing_values } =
-        Next::of(rollout, conclusion, &new_pod_values, observation);
-    next.retain(|command| owner.is_none() || !keeping::bypasses_operator(&command.verb.to_string(), &command.flags));
-    if validated && let Some(raise) = further_raise(rollout, observation) {
-        // It would lower the limit again.
-        next.retain(|command| command.verb != Verb::Rollback);
-        next.insert(0, raise);
-    }
-    let has_prometheus = rollout.run.started.policy.analysis.prometheus.is_configured();
-    if validated
-        && has_prometheus
-        && !lowered(&rollout.run.started.target, &rollout.run.distinct_baselines()).is_empty()
-    {
-        let server = rollout.run.started.policy.analysis.prometheus.as_url_flag();
-        next.push(follow_up().with_flags(&server.unwrap_or_default()).on(&rollout.workload));
-    }
     RunResult {
         conclusion: conclusion.clone(),
         outcome: outcome(rollout, conclusion, &pods),
@@ -95,11 +75,10 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         startup_untested: validated && !check_scope.explains_startup() && is_startup_untested(rollout, observation),
         check_scope,
         owner,
-        remaining_edit: edit,
+        remaining_edit: None,
         other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
-        standing_values,
-        next,
+        next: Vec::new(),
         new_pod_values,
         old_values,
         template_restored: rollout.adopting.is_restored,

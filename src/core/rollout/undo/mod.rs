@@ -35,8 +35,7 @@ use crate::core::model::resources::{ContainerResources, Setting, format_set_flag
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::record::journal::{PodDisposition, Record, Run};
-use crate::core::record::run::cause::Cause;
+use crate::core::record::journal::{PodDisposition, Run};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::{Change, Changes, Cut, ReplacedEdits, UndoProgress};
 use crate::core::record::standing::within_limits;
@@ -113,20 +112,6 @@ impl Undo {
             is_overtaken: situation.is_overtaken(),
             branch_edits: last_run.and_then(|run| standing.timelines.edits_replaced_by(&run.started)),
         }
-    }
-
-    /// `None` unless the last run has ended with a rollback that a user has requested.
-    pub(crate) fn after_rollback(
-        record: &Record,
-        workload: &WorkloadView,
-        pods: &[PodView],
-        now: Timestamp,
-    ) -> Option<Self> {
-        let run = record.run.as_ref()?;
-        let is_requested = matches!(run.outcome()?.cause()?, Cause::Requested { .. });
-        is_requested.then(|| {
-            Self::of(Some(run), &Standing::of(record, Some(workload), pods.iter()), workload, pods.iter(), now)
-        })
     }
 
     pub(crate) fn can_roll_back(&self) -> bool {

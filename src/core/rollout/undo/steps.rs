@@ -16,30 +16,21 @@ use crate::core::record::standing::timeline::Author;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum UndoStep {
-    Run {
-        /// Its name in the list of `status`.
-        subcommand: &'static str,
-        command: Suggestion,
-    },
+    Run(Suggestion),
     /// kapr does not edit a custom resource for a run.
-    Edit { owner: String, values: ContainerResources },
+    Edit {
+        owner: String,
+        values: ContainerResources,
+    },
 }
 
 impl Undo {
     pub(crate) fn commands(&self) -> Vec<Suggestion> {
         let commands = self.steps.iter().filter_map(|step| match step {
-            UndoStep::Run { command, .. } => Some(command.clone()),
+            UndoStep::Run(command) => Some(command.clone()),
             UndoStep::Edit { .. } => None,
         });
         commands.collect()
-    }
-
-    pub(crate) fn subcommands(&self) -> Vec<&'static str> {
-        let subcommands = self.steps.iter().filter_map(|step| match step {
-            UndoStep::Run { subcommand, .. } => Some(*subcommand),
-            UndoStep::Edit { .. } => None,
-        });
-        subcommands.collect()
     }
 
     pub(crate) fn eviction(&self) -> Option<Suggestion> {
@@ -52,7 +43,7 @@ impl Undo {
             UndoStep::Edit { owner, values } => {
                 Some(format!("to finish the undo, edit {owner} in git, and deploy it with {}", format_values(values)))
             }
-            UndoStep::Run { .. } => None,
+            UndoStep::Run(_) => None,
         })
     }
 }
@@ -90,7 +81,7 @@ impl Situation<'_> {
 
     fn step_for(&self, purpose: Purpose, subcommand: &'static str) -> UndoStep {
         let command = keeping::suggestion(subcommand, &self.workload.reference, self.workload.deployer.as_deref());
-        UndoStep::Run { subcommand, command: command.with_purpose(purpose) }
+        UndoStep::Run(command.with_purpose(purpose))
     }
 
     fn template_steps(&self, values: &ContainerResources) -> Vec<UndoStep> {
@@ -107,7 +98,7 @@ impl Situation<'_> {
 
         if self.unwritable_template().is_some() && reference.kind.is_built_in() {
             let commands = keeping::set_resources(reference, values).into_iter();
-            let steps = commands.map(|command| UndoStep::Run { subcommand: "status", command });
+            let steps = commands.map(UndoStep::Run);
             return steps.chain([self.step_for(Purpose::IfCommitted, "commit")]).collect();
         }
         vec![self.step_for(Purpose::FinishUndo, "adopt"), self.step("commit")]
@@ -118,7 +109,7 @@ impl Situation<'_> {
         let names = stuck.iter().filter(|pod| !pod.is_node_unready).map(|pod| &pod.name).collect::<BTreeSet<_>>();
         let evict = Suggestion::kapr("evict").in_namespace(&self.workload.reference.namespace);
         let command = names.into_iter().fold(evict, |evict, name| evict.operand(format!("pod/{name}")));
-        command.has_operands().then_some(UndoStep::Run { subcommand: "evict", command })
+        command.has_operands().then_some(UndoStep::Run(command))
     }
 }
 

@@ -1,11 +1,9 @@
 //! From a workload's findings to the next step.
 
+mod cancellation;
 mod capacity;
 pub(crate) mod quota;
 mod scheduling;
-
-use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use serde_json::json;
 
@@ -17,6 +15,7 @@ use crate::core::model::suggestion::template_change::{TemplateChange, stuck_pods
 use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::capacity::NodeCapacity;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::oom_raise::{limit_after_kill, limit_for_heaps};
 use crate::core::preflight::operator::operator_managed_error;
 use crate::core::preflight::plan::plan;
@@ -39,6 +38,7 @@ const AMPLE_CPU: u64 = 1000;
 pub(crate) enum Remedy {
     UndoCut(Suggestion),
     RaiseLimit(Raise),
+    CancelResize(Suggestion),
     RaisePodLimit(Suggestion),
     /// No resize can give the pods the higher limit.
     RaiseInTemplate(TemplateChange),
@@ -70,7 +70,7 @@ pub(crate) struct Raise {
     command: Suggestion,
 }
 
-/// What is read only for a finding.
+/// What is read only for a finding, or for a certain next step.
 #[derive(Default)]
 pub(crate) struct RemedyFacts {
     /// Of a pod that was OOM-killed, by container.
@@ -83,6 +83,8 @@ pub(crate) struct RemedyFacts {
     pub max_limits: Amounts,
     /// The one that blocks new pods.
     pub quota: Option<quota::QuotaAmounts>,
+    /// Why `adopt` would refuse the workload.
+    pub adoption_refusal: Option<PreflightError>,
     pub now: jiff::Timestamp,
 }
 
@@ -105,6 +107,7 @@ impl Remedy {
         match self {
             Self::UndoCut(command)
             | Self::RaiseLimit(Raise { command, .. })
+            | Self::CancelResize(command)
             | Self::Retry(command)
             | Self::RaiseMaxReplicas(command)
             | Self::RaisePodLimit(command)
@@ -119,6 +122,14 @@ impl Remedy {
     /// Whether it comes before whatever the last run has left to do.
     pub(crate) const fn is_fix(&self) -> bool {
         !matches!(self, Self::AddHeadroom(_) | Self::Inspect(_) | Self::Refused { is_cured: false, .. })
+    }
+
+    pub(super) const fn template_change(&self) -> Option<&TemplateChange> {
+        if let Self::RaiseInTemplate(change) | Self::MovePods(change) | Self::LowerRequest(change) = self {
+            Some(change)
+        } else {
+            None
+        }
     }
 
     pub(crate) const fn raise(&self) -> Option<&Raise> {
@@ -154,6 +165,7 @@ impl<'a> Diagnosis<'a> {
                 raise.or_else(|| self.log_of_failure(pod, container)).or(Some(describe))
             }
             TroubleKind::MemoryNearLimit { container, limit } => self.headroom(container, *limit),
+            TroubleKind::ResizeStalled { .. } => self.cancellation(trouble, pod).or(Some(describe)),
             // One sample is no ground for a request.
             TroubleKind::NoRequests { .. } => None,
             TroubleKind::OomKilled { .. }
@@ -378,40 +390,4 @@ fn free_room(node: &NodeCapacity, key: ResourceKey) -> Option<u64> {
 fn is_bound_by_pod(pod: &PodView, container: &str) -> bool {
     let own = pod.containers.get(container).and_then(|view| view.desired.limits.memory);
     pod.pod_level.limits.memory.is_some_and(|limit| own.is_none_or(|own| own >= limit))
-}
-
-impl super::Status {
-    /// Chooses the remedy, again once more facts are known.
-    pub(crate) fn choose_remedy(&mut self, workload: &WorkloadView, facts: &RemedyFacts, server_minor: u32) {
-        let Some(undo) = &self.undo else { return };
-        let pods = &self.pod_views();
-        self.remedy = Diagnosis {
-            workload,
-            pods,
-            troubles: &self.troubles,
-            record: &self.record,
-            standing: &self.standing,
-            undo,
-            reports: &self.reports,
-            facts,
-            server_minor,
-        }
-        .remedy();
-    }
-
-    pub(crate) fn fix(&self) -> Option<&Remedy> {
-        self.remedy.as_ref().filter(|remedy| remedy.is_fix())
-    }
-
-    /// A few of them. Only such a pod needs room for a higher limit.
-    pub(crate) fn nodes_of_guaranteed_pods(&self) -> Vec<Arc<str>> {
-        const MAX_NODES: usize = 10;
-        let pods = self.pods.iter().filter_map(|pod| pod.view.as_ref()).filter(|pod| pod.qos == QosClass::Guaranteed);
-        pods.filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>().into_iter().take(MAX_NODES).collect()
-    }
-
-    /// The first pod with such a finding.
-    pub(crate) fn pod_with(&self, is_meant: fn(&TroubleKind) -> bool) -> Option<&str> {
-        Some(self.troubles.iter().find(|trouble| is_meant(&trouble.kind))?.pods.first()?)
-    }
 }

@@ -8,11 +8,9 @@ use super::usage::UsageChart;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, cpu_throttling, memory_pressure};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
-use crate::core::model::resources::{self, ContainerResources, ResourceKey};
-use crate::core::model::suggestion::keeping::persist_subcommand;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::model::workload::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;
@@ -20,13 +18,13 @@ use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::ValueTimelines;
-use crate::core::record::standing::{Standing, Todo};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::undo::Undo;
-use crate::core::status::admission_objection;
 use crate::core::status::followup::{FollowUp, Held};
 use crate::core::status::history::{HistoryEntry, history_entries};
+use crate::core::status::next_step::{Next, NextStep};
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +33,8 @@ pub(crate) struct ReportInputs<'a> {
     pub record: &'a Record,
     pub holder: &'a LeaseHolder,
     pub live: &'a LiveWorkload,
+    /// That of the workload as it is now.
+    pub next: &'a Next,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -62,6 +62,8 @@ pub(crate) struct RunReport {
     pub pods: ReportPods,
     pub gaps: Vec<ObservationGap>,
     pub new_pods: NewPodValues,
+    /// Nothing for an earlier run than the last.
+    pub next: Next,
     pub undo: RollbackOption,
     /// When the run first ended. For a stopped run, the time of its last entry; for one in progress, now.
     pub until: jiff::Timestamp,
@@ -151,7 +153,6 @@ pub(crate) enum NewPodValues {
     /// New pods get the old values.
     OnThesePodsOnly {
         template_values: ContainerResources,
-        persist_command: String,
     },
 }
 
@@ -179,6 +180,12 @@ impl ReportInputs<'_> {
 }
 
 impl RunReport {
+    /// The next step, if it leads toward keeping the values.
+    pub(crate) fn keep_command(&self) -> Option<&Suggestion> {
+        let keeps = matches!(self.next.step, NextStep::Keep(_) | NextStep::Resize(_) | NextStep::EditOwner(_));
+        self.next.step.commands().first().filter(|_| keeps)
+    }
+
     pub(crate) fn has_regressed(&self) -> bool {
         self.follow_up.as_ref().and_then(FollowUp::worst).is_some_and(|value| value.held() == Held::Regressed)
     }
@@ -233,6 +240,7 @@ impl RunReport {
             follow_up: None,
             usage_charts: Vec::new(),
             gaps,
+            next: detailed.map(|_| inputs.next.clone()).unwrap_or_default(),
             new_pods: validated
                 .filter(|_| !is_unhealthy)
                 .map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
@@ -377,29 +385,16 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };
-    let (persistence, template) = (inputs.record.compacted.persistence.as_ref(), &workload.template);
     let standing = Standing::of(inputs.record, Some(workload), pods.values());
-    let mut values = standing.values();
-    values.extend(run.started.target.clone());
-    if template.gives_all(&run.started.target) && standing.todo != Todo::Keep {
+    let template_values =
+        standing.pod_only.replacements(&standing.values().settings().chain(run.started.target.settings()).collect());
+
+    if template_values.is_empty() && workload.template.gives_all(&run.started.target) {
         NewPodValues::InTemplate
-    } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
+    } else if matches!(inputs.next.step, NextStep::Deploy(_)) {
         NewPodValues::WithNextDeploy
     } else {
-        let template_values = resources::template_differences(&values, template);
-        let is_admitted = admission_objection(inputs.record, &standing).is_none();
-        // `status` explains a template that has moved on, and admission's objection.
-        let verb = if standing.todo == Todo::Keep && is_admitted {
-            persist_subcommand(inputs.workload, workload.managed_by)
-        } else {
-            "status"
-        };
-        let edit = |owner: &OperatorOwner| {
-            let object = format!("{}.{}/{}", owner.kind.to_ascii_lowercase(), owner.group, owner.name);
-            Suggestion::kubectl("edit").operand(&object).in_namespace(&inputs.workload.namespace)
-        };
-        let persist = controlling_operator(workload).map_or_else(|| command(verb, inputs.workload), edit);
-        NewPodValues::OnThesePodsOnly { template_values, persist_command: persist.to_data() }
+        NewPodValues::OnThesePodsOnly { template_values }
     }
 }
 

@@ -17,6 +17,7 @@ use crate::core::record::journal::{
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::status::next_step::Next;
 use crate::core::testing;
 
 const OLD: &str = "requests.cpu=400m,requests.memory=1Gi";
@@ -68,7 +69,13 @@ fn workload() -> WorkloadRef {
 }
 
 fn report_of(record: &Record, live: &LiveWorkload) -> RunReport {
-    let inputs = ReportInputs { workload: &workload(), record, holder: &LeaseHolder::Vacant, live };
+    let inputs = ReportInputs {
+        workload: &workload(),
+        record,
+        holder: &LeaseHolder::Vacant,
+        live,
+        next: &crate::core::testing::next_step(record, live, jiff::Timestamp::UNIX_EPOCH),
+    };
     RunReport::of(inputs, None, at(100)).unwrap()
 }
 
@@ -213,7 +220,12 @@ fn savings_are_priced(
 #[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/web -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let run_report = report_of(&done(), &live_workload(template, &["requests.cpu=100m", "requests.cpu=100m"]));
-    assert!(format!("{:?}", run_report.new_pods).contains(want), "{:?}", run_report.new_pods);
+    assert_eq!(
+        run_report
+            .keep_command()
+            .map_or_else(|| format!("{:?}", run_report.new_pods), crate::core::model::suggestion::Suggestion::to_data),
+        want
+    );
     assert_eq!(run_report.undo, RollbackOption::Command("kubectl kapr rollback deployment/web -n shop".into()));
 }
 
@@ -292,7 +304,13 @@ fn an_earlier_run_is_reported_from_its_summary() {
     let append = |entry| Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries: vec![entry] };
     record = record.append(append(Entry::RunStarted(Box::new(second)))).unwrap();
     let live = unreadable();
-    let inputs = ReportInputs { workload: &workload(), record: &record, holder: &LeaseHolder::Vacant, live: &live };
+    let inputs = ReportInputs {
+        workload: &workload(),
+        record: &record,
+        holder: &LeaseHolder::Vacant,
+        live: &live,
+        next: &Next::default(),
+    };
     let first = RunReport::of(inputs, Some(1), at(100)).unwrap();
     assert_eq!((&first.pods, &first.undo), (&ReportPods::Counted(2), &RollbackOption::LaterRun(2)));
     assert!(first.gaps.contains(&ObservationGap::PodsNotRecorded));

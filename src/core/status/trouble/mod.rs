@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::reports::{Probe, Reports};
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::{ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Record, RunSummary};
@@ -64,6 +65,10 @@ pub enum TroubleKind {
     /// It has some pods, but its controller has not created these. Zero if only an update is blocked.
     MissingPods {
         missing: u64,
+    },
+    /// A resize outside a run has not completed.
+    ResizeStalled {
+        state: Stall,
     },
     /// `limit` is in millicores, and `percent` is the share of its recent CPU periods.
     Throttled {
@@ -132,6 +137,7 @@ impl TroubleKind {
             self,
             Self::CpuAtLimit { .. }
                 | Self::Throttled { .. }
+                | Self::ResizeStalled { .. }
                 | Self::HpaAtMaximum { .. }
                 | Self::MemoryNearLimit { .. }
                 | Self::NoRequests { .. }
@@ -173,6 +179,9 @@ impl Subject<'_> {
     pub(crate) fn troubles(&self, record: &Record, cuts: &[Cut]) -> Vec<Trouble> {
         let mut troubles = self.of_pods(&record.summaries(self.now), cuts);
         troubles.extend(self.workload.map(|workload| self.of_owner(workload)).unwrap_or_default());
+        // A run reports its own resizes.
+        troubles
+            .retain(|trouble| record.active().is_none() || !matches!(trouble.kind, TroubleKind::ResizeStalled { .. }));
         troubles.sort_by(|one, other| one.rank().cmp(&other.rank()));
         troubles
     }

@@ -7,6 +7,7 @@ use crate::core::analysis::usage::HEAVY_THROTTLING;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::pod::resize::applied_resources;
+use crate::core::model::pod::stalled_resize::StalledResize;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView, has_older_template};
 use crate::core::model::resources::ResourceKey;
 use crate::core::record::evidence::oom::LastKill;
@@ -116,7 +117,8 @@ impl Subject<'_> {
 
     /// The findings about the amounts of a pod that may be healthy.
     pub(super) fn of_amounts(&self, pod: &PodView) -> Vec<TroubleKind> {
-        let mut kinds = Vec::new();
+        let stalled = StalledResize::of(pod, self.now).map(|resize| TroubleKind::ResizeStalled { state: resize.stall });
+        let mut kinds = Vec::from_iter(stalled);
         for (name, view) in pod.containers.iter().filter(|(_, view)| pod.is_live() && view.role != ContainerRole::Init)
         {
             let container = name.to_string();
@@ -152,6 +154,9 @@ impl Subject<'_> {
         if *kind == TroubleKind::Evicted {
             let latest = pods.iter().filter_map(|pod| pod.eviction.as_ref()).max_by_key(|eviction| eviction.at);
             cause.message = latest.map(|eviction| eviction.message.to_string()).filter(|text| !text.is_empty());
+        } else if matches!(kind, TroubleKind::ResizeStalled { .. }) {
+            let resizes = pods.iter().filter_map(|pod| StalledResize::of(pod, self.now));
+            cause.message = resizes.map(|resize| resize.message.to_string()).find(|text| !text.is_empty());
         } else if *kind == TroubleKind::NotReady {
             let mut probes = pods
                 .iter()

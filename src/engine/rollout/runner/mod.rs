@@ -8,7 +8,11 @@ use tokio::time::Instant;
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::reconcile::run_reconcile_loop;
 use super::request::{RunRequest, Runner};
-use crate::core::model::suggestion::{Suggestion, add_helm_upgrade};
+use crate::core::model::suggestion::add_helm_upgrade;
+use crate::core::record::lease::LeaseHolder;
+use crate::core::record::run::cause::Cause;
+use crate::core::status::next_step::{CurrentState, Next, Observed};
+use crate::core::status::reports::Reports;
 
 use super::{STOP_GRACE, WRITE_GRACE};
 use crate::cluster::PodListing;
@@ -27,11 +31,11 @@ use crate::core::rollout::intent::{Declined, RunIntent};
 use crate::core::rollout::machine::Rollout;
 use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::WaitingOn;
-use crate::engine::final_check;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
 use crate::engine::{EngineError, RunEventSink};
+use crate::engine::{final_check, next_step};
 use crate::store::{RecordOwner, Store};
 
 /// Why a run has no result.
@@ -114,14 +118,11 @@ impl<S: Store + Sync> Runner<'_, S> {
             Rollout::new(request.workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
-        if matches!(result.conclusion, Conclusion::Ended(_)) {
+        if let Conclusion::Stopped(reason) = &result.conclusion {
+            result.next = Next::after_stop(&result.workload, reason, result.is_rolling_back).commands();
+        } else {
             delete_orphaned_requests();
-            self.check_result(&mut result, &request.intent, &journal, was_held, report).await;
-        }
-        if result.next.iter().any(Suggestion::is_for_helm)
-            && let Some(upgrade) = self.cluster.helm_upgrade(&request.workload, &result.standing_values).await
-        {
-            add_helm_upgrade(&mut result.next, &upgrade);
+            Box::pin(self.check_result(&mut result, &request.intent, &journal, was_held, report)).await;
         }
         report(self.clock.now(), &Event::Result(Box::new(result.clone())));
         Ok((result, lease))
@@ -136,16 +137,49 @@ impl<S: Store + Sync> Runner<'_, S> {
         was_held: bool,
         report: RunEventSink<'_>,
     ) {
-        let check = final_check::after_run(self.cluster, self.clock, &journal.owner, &journal.record, was_held);
-        let check = self.shutdown.within(WRITE_GRACE, check).await;
-        let final_check::AfterRun { check, undo } =
-            check.unwrap_or_else(|_| FinalCheck::Unknown { reason: "the command had to stop first".to_owned() }.into());
-        let started = journal.record.run.as_ref().map(|run| &run.started);
-        result.apply_final_check(check, started.is_some_and(|started| started.policy.allow_unhealthy));
-        if let Some(undo) = &undo {
-            result.apply_undo(undo);
+        let record = &journal.record;
+        let Some(run) = &record.run else { return };
+        let allow_unhealthy = run.started.policy.allow_unhealthy;
+        let holder = &LeaseHolder::Vacant;
+        let live = self.shutdown.within(WRITE_GRACE, final_check::read_after_run(self.cluster, &journal.owner)).await;
+
+        match live.unwrap_or_else(|_| Err(FinalCheck::Unknown { reason: "the command had to stop first".to_owned() })) {
+            Ok((workload, pods)) => {
+                let reports = &Reports::default();
+                let observed = Observed {
+                    workload: &workload,
+                    record,
+                    holder,
+                    reports,
+                    server_minor: self.server_minor,
+                    now: self.clock.now(),
+                };
+                let state = CurrentState::of(observed, &pods);
+                let check = state.check.clone();
+                result.apply_final_check(
+                    if was_held { check.expecting_release(&workload) } else { check },
+                    allow_unhealthy,
+                );
+                if matches!(result.conclusion.cause(), Some(Cause::Requested { .. })) {
+                    result.apply_undo(&state.undo);
+                }
+
+                let facts = self.shutdown.within(WRITE_GRACE, next_step::remedy_facts(self.cluster, &state)).await;
+                let next = state.next_step(&facts.unwrap_or_default());
+                result.apply_next(&next, run, &state.standing);
+                if let Some(upgrade) = next_step::helm_upgrade(self.cluster, &state, &next).await {
+                    add_helm_upgrade(&mut result.next, &upgrade);
+                }
+            }
+            Err(check) => {
+                if check != FinalCheck::WorkloadGone {
+                    result.next = Next::of_record(&result.workload, run, holder).commands();
+                }
+                result.apply_final_check(check, allow_unhealthy);
+            }
         }
-        if let Some(message) = started.and_then(|started| intent.apply_to(result, started)) {
+
+        if let Some(message) = intent.apply_to(result, &run.started) {
             report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
         }
     }

@@ -13,7 +13,7 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
         record,
         holder,
         uid: String::new(),
-        subcommands: None,
+        next: None,
         final_check: None,
         follow_up: None,
     }

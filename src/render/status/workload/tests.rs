@@ -91,14 +91,14 @@ fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
             record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
         status.next_commands().into_iter().map(|command| command.verb.to_string()).collect::<Vec<_>>()
     };
-    assert_eq!(next_subcommands_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
-    assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback", "history"]);
+    assert_eq!(next_subcommands_after(RunOutcome::RolledBack { cause: cause() }), ["adopt"]);
+    assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
 }
 
 #[test]
 fn drift_is_shown_without_a_record() {
     let mut pods = record_fixtures::pods(3);
-    pods[1].resized_by = Some("kubectl-patch".into());
+    crate::core::testing::mark_resized_by_hand(&mut pods[1], crate::core::model::resources::ResourceKey::RequestsCpu);
     record_fixtures::bring_to_target(&mut pods[1], record_fixtures::CPU_TARGET);
     let now = record_fixtures::at(100);
     let status = record_fixtures::build_status(Record::default(), pods, LeaseHolder::Vacant, now);

@@ -19,6 +19,7 @@ use crate::core::base::time::after;
 use crate::core::model::resources::{ResourceKey, Slot};
 use crate::core::record::journal::{CompactedHistory, RunSummary};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::standing::pod_only::uncompared_cuts;
 use crate::core::record::standing::{Direction, lowered};
 
 pub(crate) const FAILED_CUT_HOLD: Duration = Duration::from_hours(90 * 24);
@@ -168,7 +169,8 @@ impl ValueTimeline {
 
     /// A run that validates the amount of a cut again overrules what had spoken against it.
     pub(super) fn drop_holds_against(&mut self, run: &RunSummary, amount: u64) {
-        if run.is_validated() && self.is_cut(self.amount(), Some(amount)) {
+        let is_compared = uncompared_cuts(run).amount(&self.slot).is_none();
+        if run.is_validated() && is_compared && self.is_cut(self.amount(), Some(amount)) {
             self.holds.retain(|hold| !hold.follows_cut() || hold.amount != amount);
         }
     }

@@ -13,6 +13,7 @@ use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::record::journal::{RETAINED_RUNS, RunSummary};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::standing::pod_only::uncompared_cuts;
 use crate::core::record::standing::{Facts, lowered};
 
 /// The newest rejections that are kept, apart from denials.
@@ -78,7 +79,8 @@ impl ValueTimelines {
             if !rejection.is_withdrawal() {
                 return is_retained && !is_tried_again;
             }
-            let is_overruled = is_tried_again && run.is_validated();
+            let is_compared = !uncompared_cuts(run).settings().any(|cut| rejection.values.has(&cut));
+            let is_overruled = is_tried_again && run.is_validated() && is_compared;
             !is_overruled && (is_retained || elapsed(rejection.at, run.at) < FAILED_CUT_HOLD)
         });
         let kind = match run.outcome.cause() {

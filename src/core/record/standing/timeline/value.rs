@@ -158,7 +158,10 @@ impl ValueTimeline {
     /// Whether the template has had the amount since a run last set it.
     pub(crate) fn was_in_template(&self, amount: u64) -> bool {
         let has_amount = |period: &Period| period.amount == Some(amount);
-        let is_start = |period: &Period| has_amount(period) && period.is_set_by_run() && !period.is_cancelled();
+        let is_start = |period: &Period| {
+            let is_validated_resize = period.set_by == SetBy::Resize && period.run.is_some();
+            has_amount(period) && (period.is_set_by_run() || is_validated_resize) && !period.is_cancelled()
+        };
         let start =
             self.periods.iter().rposition(|period| is_start(period) || period.set_by == SetBy::Unknown).unwrap_or(0);
         self.periods[start..].iter().any(|period| has_amount(period) && period.in_template)

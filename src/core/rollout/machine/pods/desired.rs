@@ -14,6 +14,7 @@
 use super::state::PodGoal;
 use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::pod::resize;
+use crate::core::model::pod::stalled_resize::settled_resources;
 use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::preflight::reversibility::can_lower_memory_limit;
@@ -21,14 +22,16 @@ use crate::core::record::journal::{RecordedPod, Run};
 use crate::core::rollout::machine::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
-/// resize is pending, or if kapr itself wrote a spec that was never applied, the applied value may satisfy this instead.
+/// resize is pending or was in progress before the run, or if kapr itself wrote a spec that was never applied, the
+/// applied value may satisfy this instead.
 pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
-    let may_be_unapplied = view.resize_pending.is_some() || view.is_resized_by_kapr();
+    let was_in_progress = view.resize_in_progress.is_some() && view.resized_at.is_none_or(|at| at <= run.at);
+    let may_be_unapplied = view.resize_pending.is_some() || was_in_progress || view.is_resized_by_kapr();
     for (name, baseline) in &*recorded.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
-        let applied = resize::applied_resources(container).without_zero_limits();
+        let applied = settled_resources(view, container).without_zero_limits();
         for key in ResourceKey::ALL {
             let current = container.desired.without_zero_limits().get(key);
             let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);

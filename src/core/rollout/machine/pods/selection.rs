@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use super::counts::PodCounts;
 use super::state::{PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::model::pod::pod_health;
-use crate::core::model::pod::resize;
+use crate::core::model::pod::stalled_resize::settled_resources;
 use crate::core::model::pod::{ContainerView, PodUid, PodView, QosClass};
 use crate::core::model::recommendation::stable_hash::stable_order;
 use crate::core::model::recommendation::steps::Share;
@@ -129,7 +129,7 @@ pub(crate) fn entry_with_baselines<'a>(
 /// The container's effective resources. A CPU decrease in the spec counts as applied, because it always succeeds unless
 /// the whole resize is pending. This keeps a startup boost that was just reverted out of the baseline.
 fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
-    let mut applied = resize::applied_resources(container);
+    let mut applied = settled_resources(view, container);
     for key in [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu] {
         let requested = container.desired.get(key);
         if view.resize_pending.is_none() && requested.is_some() && requested < applied.get(key) {

@@ -1,0 +1,103 @@
+//! A sentence with suggested commands, which stay values until it is printed.
+
+use serde::{Serialize, Serializer};
+
+use super::{Program, Scope, Suggestion};
+
+/// A sentence that may contain suggested commands.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Hint(Vec<Part>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Part {
+    Text(String),
+    Command(Suggestion),
+}
+
+/// Joins texts, suggestions and hints into one hint.
+macro_rules! hint {
+    ($($part:expr),+ $(,)?) => {
+        [$($crate::core::model::suggestion::Hint::from($part)),+].into_iter().collect::<$crate::core::model::suggestion::Hint>()
+    };
+}
+pub(crate) use hint;
+
+impl Hint {
+    /// Gives this namespace to each command of kapr that has none, and is not for all namespaces.
+    pub(crate) fn in_default_namespace(mut self, namespace: Option<&String>) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command @ Suggestion { program: Program::Kapr, scope: Scope::Unnamed, .. }) = part
+                && let Some(namespace) = namespace
+            {
+                command.scope = Scope::Namespace(namespace.clone());
+            }
+        }
+        self
+    }
+
+    /// Gives `-A` to each command that reads the branch.
+    pub(crate) fn for_whole_branch(mut self) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command @ Suggestion { program: Program::Kapr, scope: Scope::Namespace(_), .. }) = part
+                && command.reads_branch()
+            {
+                *command = command.clone().in_all_namespaces();
+            }
+        }
+        self
+    }
+
+    /// Adds flags after each `--from git`.
+    pub(crate) fn with_checkout(mut self, flags: &str) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(Suggestion { checkout: Some(checkout), .. }) = part {
+                flags.clone_into(checkout);
+            }
+        }
+        self
+    }
+
+    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
+    pub fn to_data(&self) -> String {
+        self.format(&|_| String::new())
+    }
+
+    /// See [`Suggestion::format`].
+    pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
+        let format = |part: &Part| match part {
+            Part::Text(text) => text.clone(),
+            Part::Command(command) => command.format(connection),
+        };
+        self.0.iter().map(format).collect()
+    }
+}
+
+impl FromIterator<Self> for Hint {
+    fn from_iter<I: IntoIterator<Item = Self>>(hints: I) -> Self {
+        Self(hints.into_iter().flat_map(|hint| hint.0).collect())
+    }
+}
+
+impl From<String> for Hint {
+    fn from(text: String) -> Self {
+        Self(vec![Part::Text(text)])
+    }
+}
+
+impl From<&str> for Hint {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl From<Suggestion> for Hint {
+    fn from(command: Suggestion) -> Self {
+        Self(vec![Part::Command(command)])
+    }
+}
+
+impl Serialize for Hint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.to_data())
+    }
+}

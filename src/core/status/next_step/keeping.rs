@@ -1,0 +1,172 @@
+//! The steps that bring the pods and the template to the same validated values.
+
+use std::collections::BTreeSet;
+
+use super::{CurrentState, Next, NextStep, Observed};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_set_flags};
+use crate::core::model::suggestion::keeping::persist_subcommand;
+use crate::core::model::suggestion::{Purpose, Suggestion, Verb, merge_branch};
+use crate::core::model::workload::operator_owner::controlling_operator;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::preflight::operator::operator_managed_error;
+use crate::core::preflight::plan::plan;
+use crate::core::record::journal::{Record, Run};
+use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::{LapseReason, Standing, Todo, lowered};
+use crate::core::rollout::adopt::AdoptableValues;
+use crate::core::status::remedy::RemedyFacts;
+
+/// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
+pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {
+    if standing.todo != Todo::Keep {
+        return None;
+    }
+    let last_run = *standing.validated.keys().next_back()?;
+    record.summary_of(last_run)?.started.not_admitted
+}
+
+impl CurrentState<'_> {
+    /// For the values that another client has given the pods. It never spreads a decrease to further pods.
+    pub(super) fn validation(&self) -> Option<Next> {
+        let by_hand = self.standing.unvalidated(&self.standing.pod_only.by_hand);
+        if by_hand.is_empty() {
+            return None;
+        }
+
+        let current = self.replicas().map(|pod| pod.desired_of(by_hand.keys())).collect::<BTreeSet<_>>();
+        let spreading = lowered(&by_hand, &current);
+        let cuts = lowered(&by_hand, [&self.observed.workload.template]);
+        let rejections = self.standing.timelines.rejections();
+        let is_rejected = cuts.settings().any(|cut| rejections.iter().any(|rejection| rejection.values.has(&cut)));
+
+        let values = by_hand.settings().filter(|value| !spreading.has(value)).collect();
+        Some(match self.rollout(&values).filter(|_| !is_rejected) {
+            Some(rollout) => NextStep::Validate(rollout.with_purpose(Purpose::Validate)).or(self.return_to_template()),
+            None => NextStep::Undo(vec![self.return_to_template()?]).into(),
+        })
+    }
+
+    /// Takes back the decreases by another client. An increase may be what keeps the pods alive.
+    pub(super) fn return_to_template(&self) -> Option<Suggestion> {
+        let template = &self.observed.workload.template;
+        let cuts = lowered(&self.standing.untested_by_hand(), [template]);
+        let old = cuts.settings().filter_map(|cut| Some(Setting { amount: template.given(&cut.slot)?, ..cut }));
+        Some(self.rollout(&old.collect())?.with_purpose(Purpose::ReturnToTemplate))
+    }
+
+    /// `None` if the template and the pods have the values that stand.
+    pub(super) fn keeping(&self, run: &Run, facts: &RemedyFacts) -> Option<Next> {
+        let Observed { workload, record, .. } = self.observed;
+        let step = match &self.standing.todo {
+            Todo::Accept(values) => return self.acceptance(values, run, facts),
+            Todo::Nothing if self.check.has_other_values() => NextStep::Resize(self.rollout(&self.standing.values())?),
+            Todo::Nothing => return None,
+            Todo::Keep | Todo::Restore if record.pending_persistence().is_some() => {
+                NextStep::Deploy(self.command("persist status"))
+            }
+            Todo::Keep | Todo::Restore => match controlling_operator(workload) {
+                Some(owner) => {
+                    let object = format!("{}.{}/{}", owner.kind.to_ascii_lowercase(), owner.group, owner.name);
+                    NextStep::EditOwner(
+                        Suggestion::kubectl("edit").operand(object).in_namespace(&workload.reference.namespace),
+                    )
+                }
+                None => {
+                    self.resize_before_adoption(run).unwrap_or_else(|| NextStep::Keep(self.keep_commands(run, facts)))
+                }
+            },
+        };
+        Some(step.or(self.rollback(run)))
+    }
+
+    /// A deploy has replaced the validated values. A stale manifest does that by accident.
+    fn acceptance(&self, values: &ContainerResources, run: &Run, facts: &RemedyFacts) -> Option<Next> {
+        let is_reverted = self.standing.last_lapse().is_some_and(|lapse| lapse.reason == LapseReason::Reverted);
+        let can_keep =
+            is_reverted && run.outcome() == Some(&RunOutcome::Persisted) && self.observed.workload.owner().is_none();
+        let keep = self
+            .keep_commands(run, facts)
+            .into_iter()
+            .next()
+            .filter(|keep| can_keep && matches!(keep.verb, Verb::Adopt | Verb::Commit) && !keep.reads_git());
+        Some(NextStep::Validate(self.rollout(values)?).or(keep))
+    }
+
+    /// `adopt` resizes only the pods that are newer than the run, and gives them only that run's values.
+    fn resize_before_adoption(&self, run: &Run) -> Option<NextStep> {
+        let workload = self.observed.workload;
+        let lacks_earlier_values = run.is_validated() && !contains_values(&run.started.target, &self.standing.lacking);
+        let is_blocked = workload.reference.kind.rolls_out_template()
+            && !self.standing.lacking.is_empty()
+            && !self.pods_allow_adoption();
+        if !lacks_earlier_values && !is_blocked {
+            return None;
+        }
+
+        let rollout = self.rollout(&self.standing.values())?;
+        Some(NextStep::Resize(if lacks_earlier_values {
+            rollout
+        } else if run.started.is_from_git() && run.is_validated() {
+            self.command("rollout").reading_git()
+        } else if workload.managed_by.is_none() && self.can_write_template() {
+            rollout.adopting()
+        } else {
+            rollout
+        }))
+    }
+
+    fn keep_commands(&self, run: &Run, facts: &RemedyFacts) -> Vec<Suggestion> {
+        let WorkloadView { reference, managed_by, .. } = self.observed.workload;
+        if run.started.is_from_git() && run.is_validated() {
+            return vec![merge_branch(&reference.namespace)];
+        }
+        if !reference.kind.rolls_out_template() {
+            return vec![self.command(persist_subcommand(reference, *managed_by))];
+        }
+        if managed_by.is_some() {
+            return vec![self.command("commit"), self.command("adopt")];
+        }
+
+        let can_adopt = facts.adoption_refusal.is_none() && self.can_write_template() && self.pods_allow_adoption();
+        vec![self.command(if can_adopt { "adopt" } else { "export" })]
+    }
+
+    /// `adopt` does not take over a pause that someone else has begun.
+    fn can_write_template(&self) -> bool {
+        let workload = self.observed.workload;
+        !(workload.is_paused && workload.reference.kind == WorkloadKind::Deployment)
+    }
+
+    fn pods_allow_adoption(&self) -> bool {
+        let Observed { workload, record, server_minor, .. } = self.observed;
+        let adoptable = AdoptableValues::of(record, &self.named_standing(), workload, self.replicas());
+        adoptable
+            .is_ok_and(|values| values.count_pods_to_resize(record, workload, self.replicas(), server_minor).is_ok())
+    }
+
+    /// What stands for a suggested `adopt`, which names the workload and so takes up reverted values again.
+    fn named_standing(&self) -> Standing {
+        self.standing.clone().revived(self.observed.record)
+    }
+
+    /// What a suggested `adopt` would write.
+    pub(crate) fn values_to_adopt(&self) -> ContainerResources {
+        let mut values = self.named_standing().values();
+        values.retain(|name, _| self.observed.workload.template.contains_key(name));
+        values
+    }
+
+    /// `None` if it would be refused.
+    fn rollout(&self, values: &ContainerResources) -> Option<Suggestion> {
+        let Observed { workload, record, server_minor, .. } = self.observed;
+        let plan = plan(workload, self.replicas(), values, &Policy::default(), server_minor);
+        let is_allowed = workload.reference.kind.is_resizable()
+            && operator_managed_error(workload).is_none()
+            && !record.denies(values);
+        let works = !values.is_empty() && is_allowed && plan.eligible().next().is_some();
+
+        let consent = if plan.irreversible_changes().is_empty() { "" } else { " --allow-one-way" };
+        works.then(|| self.command("rollout").with_flags(&format_set_flags(values)).with_flags(consent))
+    }
+}

@@ -1,0 +1,27 @@
+//! What the state of a workload adds to the result of its run.
+
+use super::{Next, NextStep};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::follow_up;
+use crate::core::record::journal::Run;
+use crate::core::record::standing::{Standing, lowered};
+use crate::core::rollout::run_result::RunResult;
+
+impl RunResult {
+    pub(crate) fn apply_next(&mut self, next: &Next, run: &Run, standing: &Standing) {
+        self.next = next.commands();
+        self.remaining_edit.clone_from(&next.edit);
+        if !self.conclusion.is_validated() {
+            let of_others = standing.pod_only.replacements(&ContainerResources::new());
+            of_others.settings().for_each(|value| self.new_pod_values.set(value));
+            return;
+        }
+        self.new_pod_values = standing.pod_only.replacements(&self.target);
+
+        let prometheus = &run.started.policy.analysis.prometheus;
+        let is_cut = !lowered(&self.target, &run.distinct_baselines()).is_empty();
+        if prometheus.is_configured() && is_cut && !matches!(next.step, NextStep::Undo(_) | NextStep::Fix(_)) {
+            self.next.push(follow_up().with_flags(&prometheus.as_url_flag().unwrap_or_default()).on(&self.workload));
+        }
+    }
+}
