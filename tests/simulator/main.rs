@@ -42,6 +42,8 @@ mod keep_going;
 #[cfg(test)]
 mod months;
 #[cfg(test)]
+mod next_steps;
+#[cfg(test)]
 mod on_call;
 mod one_way;
 #[cfg(test)]

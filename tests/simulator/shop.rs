@@ -1,5 +1,7 @@
 //! One namespace on a sandbox, and the screens of the commands that a user runs in it.
 
+use std::future::Future;
+
 use kapr::sandbox::{Sandbox, SandboxConfig};
 use serde_json::{Value, json};
 
@@ -79,4 +81,10 @@ impl Shop {
     pub async fn document(&self, line: &str) -> Value {
         self.start(&format!("{line} -o json")).finish().await.1.document()
     }
+}
+
+/// For a property test, which cannot be asynchronous.
+pub fn on_paused_clock(test: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    runtime.block_on(Box::pin(test));
 }
