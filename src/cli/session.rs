@@ -33,6 +33,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::PrometheusClients;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::format::document::Document;
+use crate::render::prompt::Prompt;
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
@@ -304,6 +305,15 @@ impl Session {
             OutputFlag::Text => print_wrapped(&format!("{}\n", self.connection_flags.add_to(&sanitize(message)))),
             OutputFlag::Json => print(&format!("{}\n", notice(message))),
         }
+    }
+
+    /// Prints a prompt as the result of a dry run.
+    pub(crate) fn print_preview(&self, prompt: &Prompt) -> CommandResult<()> {
+        match self.mode().output {
+            OutputFlag::Text => print(&prompt.render(stdout_columns()))?,
+            OutputFlag::Json => self.print_notice(&prompt.to_string())?,
+        }
+        self.print_notice("dry run: nothing was changed")
     }
 
     /// Prints a line that suggests a command for this cluster.

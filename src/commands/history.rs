@@ -13,10 +13,12 @@ use crate::cli::session::{Session, show};
 use crate::cli::ui::streams::{print, warn, write_stderr};
 use crate::clock::Clock;
 use crate::core::base::exit::Exit;
-use crate::core::status::history::history_entries;
+use crate::core::model::suggestion::{command, hint};
+use crate::core::status::history::{history_entries, run_to_return_to};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 use crate::render::status::list::StatusRow;
+use crate::render::term::mode::OutputFlag;
 use crate::workflows::contexts::show_each;
 use crate::workflows::named_pods::workload_to_show;
 use crate::workflows::pipeline::Clusters;
@@ -73,7 +75,15 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
         }
         (None, Some(_)) => session.output.apply_no_headers(history::table(&entries, wide, columns, now)),
     };
-    show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
+    let exit =
+        show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)?;
+
+    let is_for_person = session.mode().output == OutputFlag::Text && !session.output.no_headers;
+    if let Some(number) = run_to_return_to(&record).filter(|_| is_for_person && args.run.is_none()) {
+        session
+            .suggest(hint!["to go back: ", command("rollback", &reference).with_flags(&format!(" --to-run {number}"))]);
+    }
+    Ok(exit)
 }
 
 /// Lists every run in the selected namespaces. An unreadable record only causes a warning.

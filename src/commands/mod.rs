@@ -200,6 +200,8 @@ impl Command {
             Self::Rollout(args) => args.dry_run != DryRun::None,
             Self::Evict(args) => args.dry_run != DryRun::None,
             Self::Commit(args) => args.dry_run,
+            Self::Rollback(args) => args.preview.is_set(),
+            Self::Adopt(args) => args.preview.is_set(),
             _ => false,
         }
     }

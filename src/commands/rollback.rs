@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::args::control::ControlArgs;
+use crate::cli::args::control::{ControlArgs, PreviewArg};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use crate::cli::args::selection::only_git;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::control::ControlAction;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::workflows::pipeline::control::ControlRequest;
 
 const FROM_HELP: &str = "With git: the cuts of the checked-out branch that are not merged";
@@ -24,6 +24,11 @@ const FROM_DETAILS: &str = "They can be tried again without `allow`. A run that 
 pub struct RollbackArgs {
     #[command(flatten)]
     pub common: ControlArgs,
+    /// Restore the values from after this run; with 0, those from before the first recorded run
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N")]
+    pub to_run: Option<u32>,
+    #[command(flatten)]
+    pub preview: PreviewArg,
     /// Restore requests even if the scheduler preempts lower-priority pods for them (Kubernetes 1.38)
     #[arg(long)]
     pub allow_preemption: bool,
@@ -36,8 +41,17 @@ pub struct RollbackArgs {
 }
 
 pub(crate) async fn run(args: RollbackArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
-    let RollbackArgs { common, allow_preemption, repo, offline } = args;
+    let RollbackArgs { common, to_run, preview, allow_preemption, repo, offline } = args;
+    if to_run.is_some() && common.is_fleet() {
+        return Err(CommandError::usage(
+            "--to-run takes one workload in one context, because each counts its own runs",
+        )
+        .hint("name the workload as TYPE/NAME"));
+    }
+
     let branch = common.selection.is_git().then_some(GitArgs { repo, offline, require_canary: false });
     let request = ControlRequest::new(ControlAction::RollBack, &common);
-    ControlRequest { allow_preemption, branch: branch.as_ref(), ..request }.resolve_and_execute(kube, output).await
+    ControlRequest { allow_preemption, to_run, is_dry_run: preview.is_set(), branch: branch.as_ref(), ..request }
+        .resolve_and_execute(kube, output)
+        .await
 }

@@ -74,7 +74,9 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
         let runs = if run.started.is_from_git() { "the branch's earlier runs" } else { "the run that it has repeated" };
         warnings.push(format!("the rollback also undoes {runs} ({})", format_values(&run.undone_edits)));
     }
-    if let Some(change) = undo.change.as_ref().filter(|_| run.started.task.before().is_some()) {
+    if let Some(change) =
+        undo.change.as_ref().filter(|_| run.started.task.before().is_some() && run.started.task.returns_to().is_none())
+    {
         if change.by == Author::Release && !change.is_undone() {
             let date = change.since.map(|since| format!(" of {}", since.strftime("%Y-%m-%d %H:%M UTC")));
             warnings.push(format!("a deploy{} has made this cut, without a run", date.unwrap_or_default()));
@@ -130,6 +132,7 @@ pub(crate) fn prompt(
         _ => format!("{} ({resized} already started)", run.started.eligible),
     };
     let subject = match &run.started.task {
+        RunTask::Undo { to_run: Some(number), .. } => format!("to {}", values_of_run(*number)),
         RunTask::Undo { of_run: Some(number), .. } => format!("run {number}"),
         RunTask::Undo { of_run: None, .. } => "the cut by a deploy".to_owned(),
         RunTask::Rollout | RunTask::Adoption { .. } => {
@@ -146,9 +149,24 @@ pub(crate) fn prompt(
         run.awaited_approval().filter(|_| action == ControlAction::Resume).and_then(|step| next_step(run, step));
     Prompt::new(title)
         .fields("change", resource_changes(action, run))
+        .fields(
+            "goes down",
+            Some(lowered_by_rollback(run))
+                .filter(|values| action.restores(run) && !values.is_empty())
+                .as_ref()
+                .map(format_values),
+        )
         .field("pods", pods)
         .fields("template", template.map(template_note))
         .fields("approve", approval)
+}
+
+fn values_of_run(number: u32) -> String {
+    if number == 0 {
+        "the values from before the first recorded run".to_owned()
+    } else {
+        format!("the values from after run {number}")
+    }
 }
 
 /// The first step after `step` that adds pods: `step 2 of 4 (25%): 3 of 11 pods`.
@@ -167,7 +185,9 @@ fn template_note(fate: TemplateFate) -> String {
             "restored too; applying a manifest with the new values would replace the pods".to_owned()
         }
         TemplateFate::Managed(tool) => format!("stays as it is, because it comes from {}", tool.source()),
-        TemplateFate::Updating => "stays as it is, because a rolling update is not finished".to_owned(),
+        TemplateFate::RestoredFirst => "restored first, because its deploy is stuck. The controller then replaces the pods that differ from it".to_owned(),
+TemplateFate::Stuck => "stays as it is. So do the unready pods of its stuck deploy: mending them would let the controller delete healthy pods".to_owned(),
+TemplateFate::Updating => "stays as it is, because a rolling update is not finished".to_owned(),
         TemplateFate::Paused => "stays as it is, because the workload is paused".to_owned(),
     }
 }
@@ -219,6 +239,19 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         ControlError::RolledBack { run } => {
             (format!("run {run} of {workload} is already rolled back: there is nothing to {verb}"), history())
         }
+        ControlError::UnknownRun { run, recorded } => {
+            let recorded = recorded.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            (format!("the record of {workload} has no run {run}; its runs are {recorded}"), history())
+        }
+        ControlError::AlreadyAt { run } => (format!("{workload} already has {}", values_of_run(*run)), history()),
+        ControlError::NotSettled { run, has_policy: false } => (
+            format!("run {run} of {workload} is not finished"),
+            vec![hint!["to end it first: ", command("rollback", workload)]],
+        ),
+        ControlError::NotSettled { has_policy: true, .. } => (
+            format!("an admission policy would give {workload} its values again"),
+            vec![hint!["to remove it first: ", command("persist clear", workload)]],
+        ),
         ControlError::Undone => {
             (format!("the last change of {workload} is already undone: there is nothing to {verb}"), history())
         }

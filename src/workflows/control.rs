@@ -31,14 +31,23 @@ impl ControlRequest<'_> {
 
         let mut coverage = clusters.coverage();
         let mut targets = Vec::new();
+        let mut is_merged = false;
         for session in &clusters.sessions {
-            let Loaded { items, is_partial } =
-                Box::pin(self.resolve(session)).await.map_err(|error| self.with_edit_hint(error))?;
+            let Loaded { items, is_partial } = if let Some(git) = self.branch {
+                let cuts = Box::pin(unmerged_cuts(git, &args.selection, session))
+                    .await
+                    .map_err(|error| self.with_edit_hint(error))?;
+                is_merged |= cuts.is_merged;
+                without_values(cuts.to_roll_back, cuts.is_partial)
+            } else {
+                Box::pin(self.resolve(session)).await.map_err(|error| self.with_edit_hint(error))?
+            };
             coverage.is_partial |= is_partial;
             targets.extend(items.into_iter().map(|workload| Target::new(session, Operation::Control(self, workload))));
         }
 
         match (&targets[..], fleet) {
+            ([], _) if is_merged => Ok(CommandOutcome::NothingToDo.partial_if(coverage.is_partial)),
             ([], _) => {
                 clusters.sessions[0]
                     .print_notice(&self.nothing_selected(&clusters.sessions[0], coverage.is_partial))?;
@@ -56,10 +65,6 @@ impl ControlRequest<'_> {
 
     async fn resolve(self, session: &Session) -> CommandResult<Loaded<ControlTarget>> {
         let args = &self.args.selection;
-        if let Some(git) = self.branch {
-            let cuts = Box::pin(unmerged_cuts(git, args, session)).await?;
-            return Ok(without_values(cuts.to_roll_back, cuts.is_partial));
-        }
         if !self.args.is_fleet() {
             return Ok(without_values(vec![parse(&args.workload, &session.connection.namespace)?], false));
         }
@@ -89,7 +94,7 @@ impl ControlRequest<'_> {
             (Some(_), false) if !self.args.selection.names().is_empty() => {
                 "nothing to roll back: to undo merged values, omit --from git".to_owned()
             }
-            (Some(_), false) => "nothing to roll back: to undo merged values, name their workloads instead".to_owned(),
+            (Some(_), false) => "nothing to roll back: no pod has a decrease from this branch".to_owned(),
             (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
             (None, false) => {
                 let selection = &self.args.selection;

@@ -137,7 +137,7 @@ impl Forms {
             ),
             "export" | "revision" => new(&[Names, Files, Git, OwnVpas, OtherSource], IN_ANY_SOURCE, &[], NoSource),
             "adopt" => new(&[Names, Labels, All, Files, Git], NAMES_IN_FILES, &[All, Labels, Git], Refused),
-            "rollback" => new(&[Names, Labels, Files, Git], &[(Names, Files), (Names, Git)], &[Git], Refused),
+            "rollback" => new(&[Names, Labels, Files, Git], &[(Names, Files), (Names, Git)], &[Labels, Git], Refused),
             "resume" | "abort" => new(&[Names, Labels, All, Files], NAMES_IN_FILES, &[All, Labels], Refused),
             "commit" => new(&[Names, Files, Git], &[(Names, Files), (Names, Git)], &[Git], Everything),
             "status" | "recommend" => new(&[Names, Labels], &[], &[Labels], Everything),

@@ -219,7 +219,7 @@ const PERSIST: &[PermissionRule] = &[
 ];
 
 const ADOPT: &[PermissionRule] = &[
-    required("deployments.apps", &["patch"], "write the values to the template of a Deployment"),
+    required("deployments.apps", &["patch"], "write the template of a Deployment, also to undo a stuck deploy"),
     required("replicasets.apps", &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
     required("statefulsets.apps", &["patch"], "write the values to the template of a StatefulSet"),
     optional("statefulsets.apps/status", &["patch"], "undo an adoption under a partition while a pod is not ready"),

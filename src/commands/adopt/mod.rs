@@ -20,8 +20,9 @@ use self::after_deploy::{Expected, Role};
 use self::before_deploy::Outlook;
 use self::deploy_command::DeployCommand;
 use self::preflight::{Checked, check_all};
-use self::prompt::confirm_deploy;
+use self::prompt::deploy_prompt;
 use self::selection::{Selection, how_selected, select};
+use crate::cli::args::control::PreviewArg;
 use crate::cli::args::fleet::ContextsArg;
 use crate::cli::args::formats;
 use crate::cli::args::git::GitArgs;
@@ -29,9 +30,11 @@ use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::startup_mode;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::session::{Session, shared_flags};
+use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::stderr_columns;
 use crate::cli::ui::{progress, signals};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::record::startup::StartupMode;
@@ -45,6 +48,7 @@ use crate::engine::{DeployGate, RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::prompt::Prompt;
 use crate::render::term::mode::{OutputFlag, Progress};
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
@@ -96,6 +100,8 @@ pub struct AdoptArgs {
     /// Keep the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long)]
     pub allow_unhealthy: bool,
+    #[command(flatten)]
+    pub preview: PreviewArg,
     /// Do not ask for confirmation
     #[arg(short, long)]
     pub yes: bool,
@@ -171,7 +177,12 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
 
     let flags = shared_flags(&sessions);
     checked.has_skipped |= is_partial || has_unchecked;
-    if !confirm_deploy(args, &checked, &outlooks, waiting, &flags)? {
+    let question = deploy_prompt(args, &checked, &outlooks, waiting, &flags);
+    if args.preview.is_set() {
+        sessions[0].print_preview(&question.unwrap_or_else(|| Prompt::new("No template needs a change or a hold.")))?;
+        return Ok(CommandOutcome::Previewed.partial_if(checked.has_skipped));
+    }
+    if !question.map_or(Ok(args.waits_for_manifest()), |prompt| confirm(prompt, args.yes))? {
         return Ok(CommandOutcome::NothingToDo.partial_if(checked.has_skipped));
     }
     for session in &sessions {
@@ -210,6 +221,9 @@ async fn execute(
         }
         results.retain(|(label, _)| !aftermath.failures.contains_key(label));
         results.extend(aftermath.failures);
+        if args.selection.is_git() {
+            notes.note_merge(flags.show(undo_of_merge(args)));
+        }
     }
 
     let notes = (output == OutputFlag::Text).then_some(&notes);
@@ -261,6 +275,12 @@ async fn adopt_all(
         }
     };
     deploy.run_alongside(Box::pin(signals::alongside(progress, adoptions)), &gates).await
+}
+
+/// On a merged branch, it prints the commands that revert the merge.
+fn undo_of_merge(args: &AdoptArgs) -> Suggestion {
+    let rollback = Suggestion::kapr("rollback").reading_git();
+    if args.selection.all_namespaces { rollback.in_all_namespaces() } else { rollback }
 }
 
 fn context_name(session: &Session) -> &str {

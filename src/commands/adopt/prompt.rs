@@ -17,15 +17,15 @@ use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
 use crate::render::term::text::plural;
 
-/// Whether to go on. The command runs even if no workload has to be held. On the deployed branch, it may merge the branch of
-/// the `waiting` values.
-pub(super) fn confirm_deploy(
+/// `None` if there is nothing to ask. The command runs even if no workload has to be held. On the deployed branch, it may
+/// merge the branch of the `waiting` values.
+pub(super) fn deploy_prompt(
     args: &AdoptArgs,
     checked: &Checked<'_>,
     outlooks: &[Outlook<'_>],
     waiting: Vec<String>,
     flags: &ConnectionFlags,
-) -> CommandResult<bool> {
+) -> Option<Prompt> {
     let held = checked.targets.iter().map(|target| &target.label).chain(&checked.restarted).cloned().collect();
     let mut announced = Announcements::default();
     for outlook in outlooks {
@@ -33,29 +33,29 @@ pub(super) fn confirm_deploy(
     }
     // A script that needs no hold needs no `--yes` either.
     let is_optional = checked.targets.is_empty() && checked.restarted.is_empty();
-    if args.yes || (is_optional && !can_prompt()) {
+    if !args.preview.is_set() && (args.yes || (is_optional && !can_prompt())) {
         warn_of(std::mem::take(&mut announced));
     }
     announced.restarted.retain(|label| !checked.restarted.contains(label));
     announced.restarted.extend(checked.restarted.iter().cloned());
 
     if !checked.targets.is_empty() {
-        return confirm(prompt(args, &checked.targets, announced).with_flags(flags), args.yes);
+        return Some(prompt(args, &checked.targets, announced).with_flags(flags));
     }
     if !announced.restarted.is_empty() || !announced.lowered.is_empty() {
         let prompt = Prompt::new("Go on without holding any workload.");
         let prompt = prompt.fields("lower", announced.lowered).fields("restart", announced.restarted);
-        return confirm(prompt.fields("waiting", waiting), args.yes);
+        return Some(prompt.fields("waiting", waiting));
     }
     if waiting.is_empty() || args.hold {
-        return Ok(args.waits_for_manifest());
+        return None;
     }
     let prompt = Prompt::new("Run the command on the deployed branch, without holding any workload.")
         .fields("waiting", waiting)
         .warnings(
             ["if it merges these values, the pods are replaced; to keep them, switch to their branch".to_owned()],
         );
-    confirm(prompt, args.yes)
+    Some(prompt)
 }
 
 /// In place of the prompt.

@@ -36,7 +36,7 @@ impl PreflightReport {
 
     /// The settings of a new run. A resumed run uses those in the record.
     pub fn policy(&self, spec: &RunSpec) -> Policy {
-        let paced = spec.paced_policy(self.safety.rescue.as_ref(), &self.record);
+        let paced = spec.paced_policy(&self.safety, &self.record);
         let steps = paced.steps.with_safe_first_step(self.plan.eligible().count());
         let chosen = match self.start_decision(spec) {
             StartDecision::Resume(run) if spec.policy.verify => run.started.policy.verify_startup,

@@ -22,6 +22,7 @@ pub mod plan;
 pub(crate) mod recommender;
 pub(crate) mod refusals;
 mod rescue;
+mod restoration;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
 pub(crate) mod safety;

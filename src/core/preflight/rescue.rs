@@ -11,6 +11,7 @@ use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::raises_memory_limit;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::preflight::safety::SafetyChecks;
 use crate::core::record::evidence::oom::LastKill;
 use crate::core::record::journal::{Pace, Record, Rescue, Run, UnwellPods};
 use crate::core::record::run::policy::Policy;
@@ -78,9 +79,12 @@ impl UnwellPods {
 }
 
 impl RunSpec {
-    /// The requested settings, at the pace of the rescue.
-    pub(crate) fn paced_policy(&self, rescue: Option<&Rescue>, record: &Record) -> Policy {
-        if self.has_explicit_pace || rescue.is_none_or(|rescue| rescue.pace != Pace::Urgent) {
+    /// The requested settings, at the pace of a rescue or a restoration.
+    pub(crate) fn paced_policy(&self, safety: &SafetyChecks, record: &Record) -> Policy {
+        if safety.is_restoration {
+            return self.restoring_policy();
+        }
+        if self.has_explicit_pace || safety.rescue.as_ref().is_none_or(|rescue| rescue.pace != Pace::Urgent) {
             return self.policy.clone();
         }
         let resumed = record.active().filter(|run| run.started.revision == self.revision());
@@ -93,8 +97,11 @@ impl PreflightReport {
         self.safety.rescue.as_ref().is_some_and(|rescue| rescue.pace == Pace::Urgent)
     }
 
-    /// How OOM kills change the steps, if they do or may.
+    /// Why the steps differ from the usual ones, if they do or may.
     pub(crate) fn pace_note(&self) -> Option<&'static str> {
+        if self.safety.is_restoration {
+            return Some("the pods get back values that they had before, so one step resizes all");
+        }
         match self.safety.rescue.as_ref()?.pace {
             Pace::Urgent => {
                 Some("a pod was OOM-killed at the old limit, so one step resizes all, without a pause or an analysis")

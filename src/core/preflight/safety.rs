@@ -44,6 +44,8 @@ pub struct SafetyChecks {
     /// The pods have recommended values that the template lacks, and that no run has validated.
     pub needs_validation: bool,
     pub by_hand: HandResize,
+    /// See [`RunSpec::only_restores`].
+    pub is_restoration: bool,
     /// The spec of every pod has the recommended values, eligible or not.
     pub is_on_all_pods: bool,
 }

@@ -1,6 +1,6 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
-use crate::core::model::resources::{ContainerResources, restrict_to_keys};
+use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::capacity::preemption::RollbackCapacity;
@@ -38,6 +38,8 @@ pub struct ControlIntent {
     withdraws_nothing: bool,
     /// The run to record first, if the last one has not made the change.
     new_run: Option<Box<RunStarted>>,
+    /// What was added since the run of `--to-run`.
+    unremovable: ContainerResources,
 }
 
 /// Why an action does not apply.
@@ -49,6 +51,20 @@ pub enum ControlError {
     },
     RolledBack {
         run: u32,
+    },
+    /// The record lacks the run of `--to-run`.
+    UnknownRun {
+        run: u32,
+        recorded: Vec<u32>,
+    },
+    /// The workload has the values of `--to-run`.
+    AlreadyAt {
+        run: u32,
+    },
+    /// This run is unfinished, or an admission policy would bring values back, so `--to-run` must wait.
+    NotSettled {
+        run: u32,
+        has_policy: bool,
     },
     /// Neither a pod nor the template has the last change.
     Undone,
@@ -150,6 +166,7 @@ impl ControlAction {
                 replaced_edits: None,
                 withdraws_nothing: false,
                 new_run: None,
+                unremovable: ContainerResources::new(),
             },
         ))
     }
@@ -199,7 +216,17 @@ impl ControlIntent {
             replaced_edits: Some(replaced),
             withdraws_nothing: false,
             new_run: Some(Box::new(started)),
+            unremovable: ContainerResources::new(),
         }
+    }
+
+    pub(super) fn leaving(self, unremovable: ContainerResources) -> Self {
+        Self { unremovable, ..self }
+    }
+
+    pub(crate) fn unremovable_warning(&self) -> Option<String> {
+        let values = Some(&self.unremovable).filter(|values| !values.is_empty())?;
+        Some(format!("no resize can remove {}: revert that in git", format_values(values)))
     }
 
     /// Extends a rollback to the earlier runs of the same change.
@@ -424,6 +451,7 @@ pub(crate) mod tests {
         let intent = ControlIntent {
             withdraws_nothing: false,
             new_run: None,
+            unremovable: ContainerResources::new(),
             action: ControlAction::Resume,
             run,
             skipped_step,
@@ -466,6 +494,7 @@ pub(crate) mod tests {
         let intent = ControlIntent {
             withdraws_nothing: false,
             new_run: None,
+            unremovable: ContainerResources::new(),
             action: ControlAction::Resume,
             run: 1,
             skipped_step: None,

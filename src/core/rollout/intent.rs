@@ -77,8 +77,17 @@ impl RunIntent {
         }
     }
 
-    /// Corrects the result of a `rollout` that resumed `run`, which had another goal. Returns a warning if it did.
+    /// Corrects a result that is less than was requested, as of a `rollout` that resumed a `run` with another goal.
+    /// Returns a warning if it did.
     pub(crate) fn apply_to(&self, result: &mut RunResult, run: &RunStarted) -> Option<String> {
+        if let Self::Control(intent) = self
+            && result.outcome == Outcome::Done(Goal::Undone)
+            && let Some(warning) = intent.unremovable_warning()
+        {
+            result.outcome = Outcome::Partial(Goal::Undone);
+            return Some(warning);
+        }
+
         let Self::Start(start) = self else { return None };
         let (Outcome::Done(goal) | Outcome::Partial(goal)) = result.outcome else { return None };
         let lacks_persistence = !start.policy.persist.is_none() && start.policy.persist != run.policy.persist;

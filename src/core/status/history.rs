@@ -9,6 +9,7 @@ use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::Author;
+use crate::core::record::standing::timeline::retained::changes_no_pod;
 
 /// A finished or active run.
 #[derive(Clone, PartialEq, Debug)]
@@ -89,4 +90,13 @@ impl HistoryEntry {
     pub fn cause(&self) -> Option<&Cause> {
         self.ended.and_then(|_| self.summary.outcome.cause())
     }
+}
+
+/// The run before the last one that has changed the values, or zero. `None` unless the last run has just done so.
+pub(crate) fn run_to_return_to(record: &Record) -> Option<u32> {
+    let runs = record.all_runs();
+    let last = runs.last().filter(|last| last.leaves_values() && last.started.task.is_rollout())?;
+    let is_settled = record.active().is_none() && record.pending_persistence().is_none();
+    let earlier = runs.iter().rfind(|run| run.leaves_values() && run.started.target != last.started.target);
+    (is_settled && !changes_no_pod(last)).then(|| earlier.map_or(0, |run| run.started.run))
 }

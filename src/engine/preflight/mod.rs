@@ -149,7 +149,7 @@ impl PreflightRunner<'_> {
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let safety = self.safety_checks(&workload, &record, &pods, spec).await?;
-        let policy = spec.paced_policy(safety.rescue.as_ref(), &record);
+        let policy = spec.paced_policy(&safety, &record);
         let before = safety.by_hand.pods_before(&pods, &workload.template);
         let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| {
             let owned = before.iter().filter(|pod| workload.owns(pod));

@@ -70,6 +70,7 @@ impl PreflightRunner<'_> {
                 None
             },
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand,
+            is_restoration: spec.only_restores(&standing, workload, pods),
             needs_validation: !standing.unvalidated(values).is_empty(),
             by_hand: HandResize::of(&standing, &workload.template, values, pods),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),

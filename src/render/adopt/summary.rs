@@ -48,6 +48,8 @@ pub(super) struct Notes {
     steps: Vec<(Suggestion, ConnectionFlags)>,
     /// The deploy has replaced the pods of a workload that was not held, or may have.
     has_other_restarts: bool,
+    /// Set once a branch is merged, to the command that says how to revert it.
+    undo_of_merge: Option<String>,
 }
 
 impl Notes {
@@ -74,6 +76,10 @@ impl Notes {
 impl SharedNotes {
     pub(crate) fn note_other_restarts(&self) {
         self.lock().has_other_restarts = true;
+    }
+
+    pub(crate) fn note_merge(&self, undo: String) {
+        self.lock().undo_of_merge = Some(undo);
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Notes> {
@@ -106,6 +112,9 @@ impl SharedNotes {
         if let Some(undo) = adopted.iter().find_map(|one| one.undo.as_ref()) {
             let label = if adopted.len() == 1 { "to undo it" } else { "to undo one" };
             let _ = writeln!(summary, "{label:<12}  {undo}");
+        }
+        if let Some(undo) = &notes.undo_of_merge {
+            let _ = writeln!(summary, "to undo the merge, run on this branch: {undo}");
         }
         summary
     }

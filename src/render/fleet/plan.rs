@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::analysis::auto;
+use crate::core::base::name_list::name_list;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::rollout::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
@@ -43,7 +44,12 @@ impl PlanTable<'_> {
         let limit = if self.is_abridged { MAX_PROMPT_ROWS } else { usize::MAX };
         let hidden = self.items.len().saturating_sub(limit);
         let more = (hidden > 0).then(|| format!("{} {hidden} more: `plan` lists all", text::ELLIPSIS));
-        let lines = more.into_iter().chain([String::new()]).chain(self.notes(columns)).chain(self.totals());
+        let lines = more
+            .into_iter()
+            .chain([String::new()])
+            .chain(self.notes(columns))
+            .chain(self.revert_lines())
+            .chain(self.totals());
         let lines = lines.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n");
         format!(
             "{}{}",
@@ -90,6 +96,22 @@ impl PlanTable<'_> {
             source.collect::<BTreeSet<_>>().into_iter().chain(caveats.brief(columns)).collect()
         };
         [reasons.collect(), caveats, warnings.collect()].into_iter().flat_map(abridged).collect()
+    }
+
+    /// A revert also takes back increases, which are then decreases.
+    fn revert_lines(&self) -> Vec<String> {
+        let planned = self.items.iter().filter(|item| is_planned(item)).map(|item| &item.member);
+        let restored = planned.clone().filter(|member| member.is_restoration).count();
+        if restored == 0 {
+            return Vec::new();
+        }
+
+        let is_multi_context = self.differs(|member| &member.context);
+        let cuts = planned.filter(|member| member.is_cut).map(|member| member_name(member, is_multi_context));
+        let names = name_list(cuts, MAX_NOTES);
+        let mut lines = vec![format!("Back to earlier values, all pods at once: {}", plural(restored, "workload"))];
+        lines.extend((!names.is_empty()).then(|| format!("Decreases, with the usual canary: {names}")));
+        lines
     }
 
     fn totals(&self) -> Vec<String> {

@@ -77,10 +77,13 @@ fn run_table(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     let (shown, hidden) = split_shown_and_hidden(&status.pods, wide);
     let values_inline = wide || status.values.len() == 1;
     if values_inline {
-        page.line(&match status.values.as_slice() {
-            [] => "every pod has the values of the template".to_owned(),
-            values => format!("values: {}", values.iter().map(value_name).collect::<Vec<_>>().join(", ")),
-        });
+        page.field(
+            "values",
+            &match status.values.as_slice() {
+                [] => "every pod has the values of the template".to_owned(),
+                values => values.iter().map(value_name).collect::<Vec<_>>().join(", "),
+            },
+        );
         let mut table = Table::new(COLUMNS, wide);
         for pod in &shown {
             table.row(row(view, pod));

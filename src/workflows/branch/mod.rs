@@ -32,6 +32,7 @@ pub(crate) mod merge;
 mod merged;
 pub(crate) mod reach;
 pub(crate) mod reader;
+mod revert;
 pub(crate) mod rollout;
 pub(crate) mod runs;
 mod scope;

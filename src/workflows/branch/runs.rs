@@ -1,6 +1,7 @@
 //! The runs of a branch: for its pull request, and for `rollback --from git`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::deployed::Deployed;
 use super::{BranchReader, Reading, Survey};
@@ -10,6 +11,7 @@ use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::values::BranchValues;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::standing::is_on_pod;
@@ -19,6 +21,7 @@ use crate::render::commit_message::reasons_in;
 use crate::render::review::{BranchReview, BranchRun};
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
+use crate::workflows::branch::revert::MergeRevert;
 use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::selection::{Listed, Unread, list_selected, list_with_candidates, workloads};
 use crate::workflows::validated_values::WorkloadState;
@@ -27,6 +30,8 @@ pub(crate) struct Cuts {
     pub to_roll_back: Vec<WorkloadRef>,
     /// Another cut stays, or may.
     pub is_partial: bool,
+    /// The branch is merged, and the commands that revert it were printed.
+    pub is_merged: bool,
     shows_namespaces: bool,
 }
 
@@ -36,6 +41,7 @@ struct Finding {
     steps: Vec<Undo>,
     has_own_run: bool,
     has_source: bool,
+    deployed: Arc<Deployed>,
     /// The branch changes CPU or memory, of this workload or another.
     changes_values: bool,
 }
@@ -43,7 +49,7 @@ struct Finding {
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
 pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, session: &Session) -> CommandResult<Cuts> {
     let session = &session.snapshot();
-    let (_, reader) = args.open(session).await?;
+    let (git, reader) = args.open(session).await?;
     let all_namespaces = selection.all_namespaces;
     let shows_namespaces = selection.shows_namespaces();
     let has_names = !selection.names().is_empty();
@@ -53,7 +59,8 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
         list_records(session, all_namespaces, &reader).await?
     };
     reader.retain_involved(&mut unread).await?;
-    let mut cuts = Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), shows_namespaces };
+    let mut cuts =
+        Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), is_merged: false, shows_namespaces };
     let mut records = BTreeMap::new();
     for (owner, stored) in items {
         let workload = owner.workload;
@@ -75,6 +82,19 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
         findings.extend(finding.filter(|finding| !all_namespaces || finding.has_source || finding.has_own_run));
     }
 
+    if !has_names && let Some(deployed) = merged_into(&findings, &reader).await? {
+        let revert = MergeRevert {
+            session,
+            git: &git,
+            directory: args.repo.as_deref(),
+            head: &reader.head,
+            deployed: &deployed,
+            all_namespaces,
+        };
+        Box::pin(revert.print()).await?;
+        cuts.is_merged = true;
+    }
+
     // Without a run of the branch, the user may be on the wrong branch or in the wrong namespace.
     let has_own_run = findings.iter().any(|finding| finding.has_own_run);
     for finding in &findings {
@@ -90,6 +110,24 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
     Ok(cuts)
 }
 
+/// The deployed branch, if it has the values of this one, and no cut is left that a rollback could undo.
+async fn merged_into(findings: &[Finding], reader: &BranchReader) -> CommandResult<Option<Arc<Deployed>>> {
+    if findings.iter().any(|finding| finding.steps.contains(&Undo::RollBack)) {
+        return Ok(None);
+    }
+
+    let known = findings.iter().find(|finding| finding.has_source).map(|finding| Arc::clone(&finding.deployed));
+    let deployed = if known.is_some() { known } else { reader.default_deployed().await? };
+    // After a squash, a later edit of the same lines hides the merge from git.
+    let has_merged_run =
+        findings.iter().flat_map(|finding| &finding.steps).any(|step| matches!(step, Undo::Merged { .. }));
+    Ok(deployed.filter(|deployed| {
+        has_merged_run
+            || matches!(deployed.checkout, Checkout::Merged { .. })
+            || (deployed.checkout.is_deployed_branch() && !findings.is_empty())
+    }))
+}
+
 impl Cuts {
     fn add(&mut self, session: &Session, finding: &Finding, is_resize_branch: bool) -> CommandResult<()> {
         let Finding { present, steps, .. } = finding;
@@ -99,6 +137,7 @@ impl Cuts {
         for undo in steps {
             match undo {
                 Undo::RollBack => self.to_roll_back.push(workload.clone()),
+                Undo::Merged { .. } if self.is_merged => {}
                 Undo::OnlyRaised { run } => {
                     session.print_notice(&format!("{name}: run {run} only raised values, and stays"))?;
                 }
@@ -144,7 +183,14 @@ async fn examine(reader: &BranchReader, present: WorkloadState) -> CommandResult
     let own = OwnRuns { commits: &commits, values: values.as_ref() };
     let steps = own.undo(deployed.checkout, &present.record, &present.standing, &live.template, &present.pods);
     let has_own_run = present.record.all_runs().iter().any(|run| own.contains(&run.started));
-    Ok(Some(Finding { present, steps, has_own_run, has_source, changes_values: !deployed.with_resources.is_empty() }))
+    Ok(Some(Finding {
+        present,
+        steps,
+        has_own_run,
+        has_source,
+        changes_values: !deployed.with_resources.is_empty(),
+        deployed,
+    }))
 }
 
 /// The commits of the runs that have tested a change which `commit` has since taken out of the branch. After a rebase,

@@ -114,7 +114,7 @@ impl<'a> Options<'a> {
             },
             unchanged_label: "with nothing to do",
             yes: request.args.yes,
-            is_dry_run: false,
+            is_dry_run: request.is_dry_run,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
             is_unread: false,
@@ -182,6 +182,12 @@ pub(crate) async fn confirm_and_execute(
         // that a rerun has the same first waves. Those whose run failed or is rolling back do not go first, so that
         // each wave still tests something.
         workloads.sort_by_key(|surveyed| !surveyed.member.has_unfinished_or_validated_run);
+    }
+
+    if options.is_dry_run && !options.has_plan && workloads.iter().any(Surveyed::is_pending) {
+        clusters.sessions[0]
+            .print_preview(&prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)))?;
+        return Ok(CommandOutcome::Previewed.partial_if(is_partial));
     }
 
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);

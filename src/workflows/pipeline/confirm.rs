@@ -50,7 +50,7 @@ impl Target<'_> {
         can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
     }
 
-    /// Executes the target if both stages allow it. Returns `None` if the user declined.
+    /// Executes the target if both stages allow it. Returns `None` if the user declined, and after a dry run.
     async fn preflight_and_confirm(
         &self,
         background: Option<BackgroundTask<'_>>,
@@ -79,6 +79,12 @@ impl Target<'_> {
                 return Ok(Some(WorkloadOutcome::new(Outcome::Unchanged, "")));
             }
         };
+
+        if matches!(self.operation, Operation::Control(ControlRequest { is_dry_run: true, .. }, _)) {
+            session
+                .print_preview(&prepared.prompt.warnings(prepared.warnings).with_flags(&session.connection_flags))?;
+            return Ok(None);
+        }
 
         if consent.yes || confirmed.is_some() {
             session.warn(&prepared.warnings);

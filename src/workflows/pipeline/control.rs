@@ -19,6 +19,8 @@ use crate::core::rollout::control::{
     ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, restored_by_rollback,
 };
 use crate::core::rollout::intent::{Declined, RunIntent};
+use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
+use crate::core::rollout::undo::to_run::ReturnToRun;
 use crate::core::rollout::undo::{Decrease, RollbackScope, SelectedRollback, TemplateFate, Undo};
 use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
@@ -66,6 +68,8 @@ pub(crate) struct ControlRequest<'a> {
     /// Set for `rollback --from git`.
     pub branch: Option<&'a GitArgs>,
     pub skip_analysis: bool,
+    pub to_run: Option<u32>,
+    pub is_dry_run: bool,
 }
 
 /// A run that the action applies to.
@@ -81,7 +85,16 @@ pub(crate) struct SelectedRun {
 
 impl<'a> ControlRequest<'a> {
     pub(crate) const fn new(action: ControlAction, args: &'a ControlArgs) -> Self {
-        Self { action, args, allow_preemption: false, prometheus: None, branch: None, skip_analysis: false }
+        Self {
+            action,
+            args,
+            allow_preemption: false,
+            prometheus: None,
+            branch: None,
+            skip_analysis: false,
+            to_run: None,
+            is_dry_run: false,
+        }
     }
 
     pub(crate) const fn consent(self) -> ConsentFlags {
@@ -155,7 +168,11 @@ impl<'a> ControlRequest<'a> {
             (None, Some(_)) => RollbackScope::File,
             (None, None) => RollbackScope::Name,
         };
-        let SelectedRollback { run, intent } = match undo.select(scope, record, workload, &pods, now) {
+        let selected = match self.to_run {
+            Some(number) => ReturnToRun { number, record, standing: &standing, workload, pods: &pods, now }.select(),
+            None => undo.select(scope, record, workload, &pods, now),
+        };
+        let SelectedRollback { run, intent } = match selected {
             Ok(selected) => selected,
             Err(error) if error.is_noop() => return Ok(Err(self.refusal_with_hints(session, workload, error, &undo))),
             Err(error) => return Err(self.refusal_with_hints(session, workload, error, &undo)),
@@ -164,10 +181,12 @@ impl<'a> ControlRequest<'a> {
         let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
         check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
         let mut warnings = control::rollback_warnings(&run, &undo);
+        warnings.extend(intent.unremovable_warning());
         warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
 
         let other_decreases = undo.decreases_beside(&restored_by_rollback(&run));
-        let template_fate = undo.template_fate.filter(|_| run.adoption.is_some());
+        let stuck = StuckDeploy::of_rollback(&run, workload, &pods).map(|deploy| deploy.template_fate());
+        let template_fate = stuck.or(undo.template_fate.filter(|_| run.adoption.is_some()));
         Ok(Ok(SelectedRun { run, intent, metrics: None, warnings, other_decreases, template_fate }))
     }
 
@@ -203,7 +222,9 @@ impl<'a> ControlRequest<'a> {
         warn: Warn<'_>,
     ) -> CommandResult<Preflight> {
         let reference = &target.workload;
-        require_permissions(session, reference).await?;
+        if !self.is_dry_run {
+            require_permissions(session, reference).await?;
+        }
         let workload = session.workload(reference).await?;
         let selected = self.select_run(session, target, (&workload, &session.record(&workload).await?), warn).await?;
         let SelectedRun { run, intent, metrics, warnings, other_decreases, template_fate } = match selected {

@@ -72,6 +72,11 @@ impl RunSummary {
         self.outcome.is_validated() || matches!(self.outcome, RunOutcome::Aborted { .. })
     }
 
+    /// Whether the template had this amount before it, and still had it afterwards.
+    pub(crate) fn has_left_in_template(&self, slot: &Slot, amount: u64) -> bool {
+        self.outcome == RunOutcome::ValidatedWithoutPersistence && self.started.template.given(slot) == Some(amount)
+    }
+
     /// What its pods had before it. The template stands in if it has selected none.
     pub(crate) fn values_before(&self) -> impl Iterator<Item = &ContainerResources> {
         let stand_in = self.started.task.before().unwrap_or(&self.started.template);

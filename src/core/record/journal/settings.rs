@@ -28,6 +28,7 @@
 //! | `needsSignature` | | `resume` does not ask for `--prometheus-sigv4` |
 //! | `overruled` | | a reviewer's value may be lowered again |
 //! | `resizedByHand` | 0.10.0 | every validated decrease counts as compared with the template |
+//! | `toRun` | 0.10.0 | an undo takes back only the amounts of its target |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

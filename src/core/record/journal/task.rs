@@ -23,6 +23,9 @@ pub enum RunTask {
         of_run: Option<u32>,
         /// What the containers had before the change.
         before: ContainerResources,
+        /// With `--to-run`. It then also takes back the amounts of the runs between.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        to_run: Option<u32>,
     },
 }
 
@@ -37,6 +40,10 @@ impl RunTask {
 
     pub(crate) fn is_stuck(&self, pod: &PodUid) -> bool {
         matches!(self, Self::Adoption { stuck_pods } if stuck_pods.contains(pod))
+    }
+
+    pub(crate) const fn returns_to(&self) -> Option<u32> {
+        if let Self::Undo { to_run, .. } = self { *to_run } else { None }
     }
 
     /// What an undo restores.

@@ -235,6 +235,32 @@ impl Ledger {
         }
         let only_lacked_room = run.started.only_lacked_room(&run.outcome, &run.steps);
         self.undone.push(Undone { run: run.started.run, only_lacked_room, fate, changes, is_part_deliberate: false });
+        self.undo_runs_between(run, earlier);
+    }
+
+    /// After `--to-run`, the template or a manifest may have the amounts of any run since then.
+    fn undo_runs_between(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
+        let task = &run.started.task;
+        let Some((number, before)) = task.returns_to().zip(task.before()) else { return };
+        let destination = RetainedRuns(earlier).get(number);
+        let between = earlier.iter().filter(|other| other.started.run > number).map(|other| &other.started.target);
+
+        for source in between.chain([&run.started.template]) {
+            let mut changes = BTreeMap::new();
+            for Setting { slot, .. } in run.started.target.settings() {
+                let Some((tried, old)) = source.amount(&slot).zip(before.amount(&slot)) else { continue };
+                if tried != old && !destination.is_some_and(|run| run.has_left_in_template(&slot, tried)) {
+                    changes.insert(slot, Change { tried, old, replaced_by: None });
+                }
+            }
+            self.undone.push(Undone {
+                run: run.started.run,
+                fate: Fate::of(run),
+                changes,
+                is_part_deliberate: false,
+                only_lacked_room: false,
+            });
+        }
     }
 
     /// `None` if the run has changed nothing in this slot, or has only tried the validated value again.

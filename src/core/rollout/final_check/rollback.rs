@@ -12,6 +12,7 @@ use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage, most
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::is_part_deliberate;
 use crate::core::record::standing::within_limits;
+use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
 /// The values that a run changed.
 pub(crate) struct ChangedValues<'a> {
@@ -67,6 +68,9 @@ impl<'a> ChangedValues<'a> {
             let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
             has(pod, *change) && recorded.is_none_or(|old| old == Some(*value))
         };
+        if self.run.started.task.returns_to().is_some() && pod.node.is_some() {
+            return self.since_run(pod);
+        }
         if pod.node.is_none() || self.keeps_some_on_purpose(pod) {
             return Vec::new();
         }
@@ -80,6 +84,20 @@ impl<'a> ChangedValues<'a> {
         inherited
     }
 
+    /// `--to-run` replaces any amount that a pod has during it. Afterwards, only the amounts that it has found count.
+    fn since_run(&self, pod: &PodView) -> Vec<Change<'_>> {
+        let started = &self.run.started;
+        let all = changes(&started.target, &self.usual_baseline).filter_map(|(name, key, tried, old)| {
+            let amount = pod.containers.get(name.as_str())?.desired.get(key)?;
+            let was_found =
+                amount == tried || started.template.given(&Slot { container: name.clone(), key }) == Some(amount);
+            let is_restored = self.run.pods.contains_key(&pod.uid);
+            (Some(amount) != old && !is_restored && (was_found || !self.run.is_ended()))
+                .then_some((name, key, amount, old))
+        });
+        all.collect()
+    }
+
     /// Whether the run selected the pod and changed a value.
     pub(super) fn were_changed_on(&self, pod: &PodView) -> bool {
         self.own_changes(pod).next().is_some()
@@ -87,6 +105,16 @@ impl<'a> ChangedValues<'a> {
 
     pub(crate) fn are_on(&self, pod: &PodView) -> bool {
         self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
+    }
+
+    /// The old amounts for those of the run that the template has.
+    pub(crate) fn to_restore_in_template(&self) -> ContainerResources {
+        let in_template = changes(&self.run.started.target, &self.usual_baseline).filter(|(name, key, value, _)| {
+            self.workload.template.get(*name).is_some_and(|values| values.get(*key) == Some(*value))
+        });
+        let old =
+            in_template.filter(|change| !self.only_ends_earlier_cut(*change)).filter_map(|change| old_setting(&change));
+        within_limits(old.collect(), &self.workload.template)
     }
 
     pub(super) fn any_is_in_template(&self) -> bool {
@@ -171,7 +199,9 @@ pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[Po
 /// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
     let mut current = run.clone();
-    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, pods.iter());
+    let spared = StuckDeploy::of_rollback(run, workload, pods).filter(|deploy| !deploy.is_writable);
+    let mended = pods.iter().filter(|pod| !spared.as_ref().is_some_and(|deploy| deploy.spares(pod)));
+    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, mended);
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {

@@ -49,6 +49,9 @@ pub(crate) struct FleetMember {
     /// Its run lowers a request or limit.
     #[serde(skip)]
     pub is_cut: bool,
+    /// It only gets back higher values, without a canary.
+    #[serde(skip)]
+    pub is_restoration: bool,
     /// The planned analysis can find more than restarts and OOM kills.
     #[serde(skip)]
     pub is_judged_by_metrics: bool,
@@ -112,6 +115,7 @@ impl FleetMember {
             checks: PlannedChecks::default(),
             is_single: false,
             is_cut: false,
+            is_restoration: false,
             is_judged_by_metrics: false,
             min_duration: Duration::ZERO,
             prometheus: None,
@@ -165,7 +169,7 @@ impl FleetMember {
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
         let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec)].concat();
         if preflight.is_urgent() {
-            notes.extend(preflight.pace_note().map(str::to_owned));
+            notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(str::to_owned));
         }
         Self {
             workload: preflight.workload.reference.clone(),
@@ -176,6 +180,7 @@ impl FleetMember {
             checks: PlannedChecks::of(&policy, not_checked),
             is_single,
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
+            is_restoration: preflight.safety.is_restoration,
             is_judged_by_metrics: auto::judges_metrics(
                 &policy.analysis.evaluators,
                 is_single || policy.analysis.chosen.starvation_cannot_pass,

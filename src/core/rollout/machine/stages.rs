@@ -25,6 +25,7 @@ use crate::core::rollout::control::resized_pods;
 use crate::core::rollout::event::Event;
 use crate::core::rollout::final_check::rollback::ChangedValues;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
+use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
 /// By default, Kubernetes evicts a pod from a node that has not been ready for this long.
 const UNREADY_NODE_TOLERATION: Duration = Duration::from_mins(5);
@@ -426,7 +427,12 @@ impl Rollout {
         if candidates.peek().is_none() {
             return;
         }
-        let pods = ChangedValues::of(&self.run, workload).inheriting_pods(workload, candidates);
+        let mut pods = ChangedValues::of(&self.run, workload).inheriting_pods(workload, candidates);
+        if !pods.is_empty()
+            && let Some(deploy) = StuckDeploy::of_rollback(&self.run, workload, observation.pods.values())
+        {
+            pods.retain(|(pod, _)| !deploy.spares(pod));
+        }
         if !pods.is_empty() {
             let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
             self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));

@@ -18,6 +18,8 @@ mod decreases;
 mod obstacle;
 mod start;
 mod steps;
+pub(crate) mod stuck_deploy;
+pub(crate) mod to_run;
 
 use jiff::Timestamp;
 
@@ -62,6 +64,8 @@ pub struct Undo {
     current: ContainerResources,
     /// A release has replaced the values of the last run by a cut of its own.
     is_overtaken: bool,
+    /// The template, if its deploy is stuck.
+    stuck_template: Option<ContainerResources>,
     branch_edits: Option<ReplacedEdits>,
 }
 
@@ -110,6 +114,8 @@ impl Undo {
             lowered: situation.lowered_values(is_traceless, now),
             current: situation.current_values(),
             is_overtaken: situation.is_overtaken(),
+            stuck_template: (!stuck_deploy::blocking_pods(workload, situation.pods.iter().copied()).is_empty())
+                .then(|| workload.template.clone()),
             branch_edits: last_run.and_then(|run| standing.timelines.edits_replaced_by(&run.started)),
         }
     }
@@ -141,6 +147,12 @@ impl Undo {
 
     /// The command that takes these cuts back: `rollback` if that does so and lowers nothing, or else a rollout of `values`.
     pub(crate) fn of_cuts(&self, cuts: &[&Cut], values: &ContainerResources) -> Option<Suggestion> {
+        let is_stuck =
+            self.stuck_template.as_ref().is_some_and(|template| cuts.iter().any(|cut| template.gives(&cut.setting())));
+        if is_stuck && let Some(step) = self.commands().into_iter().next() {
+            return Some(step);
+        }
+
         let change = self.change.as_ref().filter(|_| self.can_roll_back() && !cuts.is_empty());
         let old = change.map(Change::old_values).unwrap_or_default();
         let restores_all = cuts.iter().all(|cut| cut.old.is_some() && old.amount(&cut.slot) >= cut.old);
@@ -148,7 +160,8 @@ impl Undo {
         if restores_all && change.is_some_and(|change| lowered(&old, [&change.new_values()]).is_empty()) {
             return Some(command("rollback", &self.workload));
         }
-        rollout_of(&self.workload, values)
+        // A rollout would advance the deploy. `status` has the change of the template.
+        if is_stuck { Some(command("status", &self.workload)) } else { rollout_of(&self.workload, values) }
     }
 }
 

@@ -23,10 +23,14 @@ pub enum Obstacle {
     },
 }
 
-/// What the rollback of an adopted run does to a template that has its values.
+/// What a rollback does to a template that has its values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TemplateFate {
     Restored,
+    /// Its deploy is stuck, so it is restored before the pods.
+    RestoredFirst,
+    /// Its deploy is stuck, and kapr may not write it.
+    Stuck,
     /// It stays, because this tool applies it.
     Managed(ManagedBy),
     /// It stays, because kapr cannot hold the workload during a rolling update.

@@ -42,7 +42,7 @@ impl Undo {
         }
 
         let selected = match (scope, self.rollback, &self.change) {
-            (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, record, workload, now)?,
+            (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, None, record, workload, now)?,
             (RollbackScope::Name | RollbackScope::File, ..) if self.is_overtaken => {
                 let restore = self.decreases().into_iter().find_map(|decrease| decrease.restore);
                 let undo =
@@ -100,8 +100,9 @@ impl Undo {
     }
 }
 
-fn start_run(
+pub(super) fn start_run(
     change: &Change,
+    to_run: Option<u32>,
     record: &Record,
     workload: &WorkloadView,
     now: Timestamp,
@@ -116,10 +117,11 @@ fn start_run(
     let values = Recommendation::new(workload.reference.clone(), replaced.edits.clone()).ok().filter(|_| is_valid);
     let values = values.ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
 
-    let task = RunTask::Undo { of_run: change.by.run(), before };
+    let task = RunTask::Undo { of_run: change.by.run(), before, to_run };
     // Records and JSON have this text.
     let author = change.by.run().map_or_else(|| "a release".to_owned(), |run| format!("run {run}"));
-    let mut started = record.start_of(task, workload, &values, format!("the change by {author}"));
+    let origin = to_run.map_or_else(|| format!("the change by {author}"), |run| format!("the changes since run {run}"));
+    let mut started = record.start_of(task, workload, &values, origin);
     if let Some(last) = record.all_runs().iter().rfind(|run| run.started.task.is_rollout()) {
         started.policy.deferred_timeout = last.started.policy.deferred_timeout;
         started.policy.resize_timeout = last.started.policy.resize_timeout;

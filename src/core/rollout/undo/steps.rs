@@ -13,6 +13,7 @@ use crate::core::record::journal::{Run, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::Author;
+use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum UndoStep {
@@ -51,8 +52,13 @@ impl Undo {
 impl Situation<'_> {
     pub(super) fn steps(&self) -> Vec<UndoStep> {
         let Some(run) = self.last_run.filter(|run| run.is_ended()) else { return Vec::new() };
-        let (stuck, resizable): (Vec<_>, Vec<_>) =
-            self.unrestored_pods().into_iter().partition(|pod| is_stuck(run, pod));
+        let mut unrestored = self.unrestored_pods();
+        if !unrestored.is_empty()
+            && let Some(deploy) = StuckDeploy::of_rollback(run, self.workload, self.pods.iter().copied())
+        {
+            unrestored.retain(|pod| !deploy.spares(pod));
+        }
+        let (stuck, resizable): (Vec<_>, Vec<_>) = unrestored.into_iter().partition(|pod| is_stuck(run, pod));
 
         let mut steps = Vec::new();
         if !resizable.is_empty() || self.has_undone_only_a_repeat(run) {

@@ -8,6 +8,7 @@ use crate::core::record::journal::Run;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::{lowered, raised};
+use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 use crate::core::status::remedy::RemedyFacts;
 
 impl CurrentState<'_> {
@@ -54,6 +55,16 @@ impl CurrentState<'_> {
         };
         let move_advice = change.map(|change| format!("only if another node has room for the values, {change}"));
         Next { edit: self.revert_advice(run).or(move_advice), ..next }
+    }
+
+    pub(super) fn stuck_deploy_advice(&self) -> Option<String> {
+        let workload = self.observed.workload;
+        let restored = self.standing.restored.as_ref()?;
+        let run = self.observed.record.run.as_ref().filter(|run| run.is_ended())?;
+        StuckDeploy::of_rollback(run, workload, self.replicas())?;
+
+        let change = TemplateChange::of(workload, &restored.values, &self.pods);
+        Some(format!("the deploy is stuck, and mending its unready pods would let it delete healthy ones; {change}"))
     }
 
     /// What is left to do about the values to which the pods have returned.

@@ -81,7 +81,7 @@ impl<'a> CurrentState<'a> {
             }
             None => of_values,
         };
-        Next { edit: self.undo.edit().or(next.edit), ..next }
+        Next { edit: self.undo.edit().or_else(|| self.stuck_deploy_advice()).or(next.edit), ..next }
     }
 
     /// That of the worst finding which has a fix, or else of the worst one.

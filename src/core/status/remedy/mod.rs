@@ -235,11 +235,11 @@ impl<'a> Diagnosis<'a> {
                 .iter()
                 .any(|pod| self.is_outdated(pod) && cuts.iter().all(|cut| !has_value(pod, &cut.setting())));
 
-        if command.verb == Verb::Rollback && (!is_cut_spreading || values.is_empty()) {
+        if command.verb == Verb::Rollback {
             return Some(Remedy::UndoCut(command));
         }
         let lacks_room = self.lacks_room(&values);
-        if !lacks_room && !is_cut_spreading && self.can_resize(&values) {
+        if command.verb == Verb::Rollout && !lacks_room && !is_cut_spreading && self.can_resize(&values) {
             return Some(Remedy::RaiseLimit(Raise { values, command }));
         }
 

@@ -2,6 +2,7 @@
 //! check the result, release.
 
 mod acquire;
+mod stuck_deploy;
 
 use tokio::time::Instant;
 
@@ -223,6 +224,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
         let started = self.started(&run, workload, &plan, resumed, is_rollback);
         report(self.clock.now(), &Event::Started(Box::new(started)));
+        Box::pin(self.end_stuck_deploy(&run, workload, &listing.pods, report)).await;
         Ok((journal, run, listing))
     }
 

@@ -145,7 +145,7 @@ impl Period {
     }
 
     /// A run that was rolled back and its rollback cancel each other.
-    pub(super) fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         self.ending == Some(Ending::RolledBack) || self.set_by == SetBy::Rollback
     }
 

@@ -211,6 +211,11 @@ impl ValueTimeline {
                 self.roll_back(self.periods.len() - 1, run, previous);
             }
         }
+        // The superseding run replaces or restores the amount. An unfinished run names itself here.
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { by_run } if by_run != run.started.run);
+        if is_change && is_superseded && !run.is_validated() {
+            self.roll_back(self.periods.len() - 1, run, previous);
+        }
         if run.outcome == RunOutcome::Persisted && run.started.template_target().amount(&self.slot).is_some() {
             self.last_persisted = Some(Persisted { run: run.started.run, replaced: self.template });
             self.mark_in_template(self.periods.len() - 1);

@@ -25,6 +25,11 @@ use crate::core::rollout::machine::health::reverts::describe_manager;
 /// resize is pending or was in progress before the run, or if kapr itself wrote a spec that was never applied, the
 /// applied value may satisfy this instead.
 pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
+    // `--to-run` replaces whatever the pod had at its start.
+    if run.started.task.returns_to().is_some() && view.resized_at <= Some(run.at) {
+        return Ok(());
+    }
+
     let was_in_progress = view.resize_in_progress.is_some() && view.resized_at.is_none_or(|at| at <= run.at);
     let may_be_unapplied = view.resize_pending.is_some() || was_in_progress || view.is_resized_by_kapr();
     for (name, baseline) in &*recorded.baseline {

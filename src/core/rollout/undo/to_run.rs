@@ -1,0 +1,80 @@
+//! `rollback --to-run N`: all changes since a run, as one change to undo.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::start::{SelectedRollback, start_run};
+use super::{Change, Obstacle, UndoProgress};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::Setting;
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::standing::Standing;
+use crate::core::record::standing::timeline::{Author, ChangedValue, ValueTimeline};
+use crate::core::rollout::control::ControlError;
+use crate::core::rollout::final_check::rollback::with_current_pods;
+
+pub(crate) struct ReturnToRun<'a> {
+    /// Zero for the time before the first recorded run.
+    pub number: u32,
+    pub record: &'a Record,
+    pub standing: &'a Standing,
+    pub workload: &'a WorkloadView,
+    pub pods: &'a [PodView],
+    pub now: Timestamp,
+}
+
+impl ReturnToRun<'_> {
+    pub(crate) fn select(&self) -> Result<SelectedRollback, ControlError> {
+        let Self { number, record, workload, pods, now, .. } = *self;
+        let runs = record.all_runs();
+        let last = runs.last().ok_or(ControlError::NoRun)?.started.run;
+        let Some(run) = runs.iter().find(|run| number == 0 || run.started.run == number) else {
+            return Err(ControlError::UnknownRun {
+                run: number,
+                recorded: runs.iter().map(|run| run.started.run).collect(),
+            });
+        };
+        if record.active().is_some() || record.pending_persistence().is_some() {
+            return Err(ControlError::NotSettled { run: last, has_policy: record.active().is_none() });
+        }
+
+        let values = self.standing.timelines.iter().filter_map(|timeline| self.changed_value(timeline, run)).collect();
+        let by = if number == last { Author::Release } else { Author::Run(last) };
+        let change = Change { by, since: None, values, run: None, progress: UndoProgress::NotBegun };
+        let added = change.added_values();
+        if change.new_values().is_empty() && added.is_empty() {
+            return Err(ControlError::AlreadyAt { run: number });
+        }
+        if change.new_values().is_empty() {
+            return Err(ControlError::Blocked(Box::new(Obstacle::Irreversible { by, added })));
+        }
+
+        let SelectedRollback { run, intent } = start_run(&change, Some(number), record, workload, now)?;
+        Ok(SelectedRollback { run: with_current_pods(&run, workload, pods), intent: intent.leaving(added) })
+    }
+
+    /// `None` if the pods and the template have what they had then.
+    fn changed_value(&self, timeline: &ValueTimeline, run: &RunSummary) -> Option<ChangedValue> {
+        let slot = &timeline.slot;
+        let before = run.values_before().find_map(|values| values.get(&slot.container));
+        let before = match before {
+            Some(values) => values.with_implied_requests().get(slot.key),
+            None => timeline.at(run.at)?.amount,
+        };
+        let old = run.started.target.amount(slot).filter(|_| self.number > 0 && run.leaves_values()).or(before);
+
+        let replicas = self.pods.iter().filter(|pod| self.workload.has_replica(pod));
+        let on_pods =
+            replicas.filter_map(|pod| pod.containers.get(&slot.container)?.desired.without_zero_limits().get(slot.key));
+        let in_template = self
+            .workload
+            .template
+            .given(slot)
+            .filter(|amount| self.number == 0 || !run.has_left_in_template(slot, *amount));
+        let amount =
+            on_pods.collect::<BTreeSet<_>>().into_iter().chain(in_template).find(|amount| Some(*amount) != old)?;
+        Some(ChangedValue { new: Setting { slot: slot.clone(), amount }, old, is_repeated: false })
+    }
+}
