@@ -63,6 +63,8 @@ mod record;
 #[cfg(test)]
 mod remedies;
 #[cfg(test)]
+mod restores;
+#[cfg(test)]
 mod scenario;
 #[cfg(test)]
 mod selection;

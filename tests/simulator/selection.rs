@@ -164,7 +164,6 @@ async fn a_control_command_ends_the_selected_runs(#[case] line: &str, #[case] st
 #[case::empty_selector(&["plan", "rollout", "job", "adopt", "rollback", "resume", "abort"], "-l=,")]
 #[case::all(&["plan", "rollout", "job", "rollback", "commit", "status", "recommend", "history", "denied", "report"], "--all")]
 #[case::labels(&["commit", "history", "denied", "report", "export", "revision"], "-l app")]
-#[case::labels_of_the_cluster(&["rollback"], "-A -l app")]
 #[case::files_and_all_namespaces(&["plan", "rollout", "job", "adopt", "rollback", "resume", "abort", "commit"], "-A -f x.yaml")]
 #[case::files_and_labels(&["adopt", "rollback", "resume", "abort"], "-l app -f x.yaml")]
 #[case::files(&["status", "recommend", "history", "denied", "report"], "-f x.yaml")]
