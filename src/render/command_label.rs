@@ -9,6 +9,7 @@ pub(crate) fn command_label(command: &Suggestion) -> &'static str {
         Purpose::Retry => "to try again",
         Purpose::FinishUndo => "to finish it",
         Purpose::FollowUp => "in a day",
+        Purpose::Measure => "check first",
         Purpose::Adopt => "to adopt it",
         Purpose::Validate => "to validate",
         Purpose::ReturnToTemplate => "to go back",

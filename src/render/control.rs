@@ -8,6 +8,7 @@ use crate::core::record::standing::timeline::Author;
 use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
 use crate::render::decreases;
+use crate::render::rollout::shown_steps::ShownSteps;
 use std::collections::BTreeSet;
 
 use crate::core::model::suggestion::{Hint, command, hint};
@@ -175,7 +176,8 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
     let selected = shares.get(step)?.of(eligible);
     let (index, share) = shares.iter().enumerate().skip(step + 1).find(|(_, share)| share.of(eligible) > selected)?;
     let pods = plural(eligible, "pod");
-    Some(format!("step {} of {} ({share}): {} of {pods}", index + 1, shares.len(), share.of(eligible)))
+    let position = ShownSteps::planned(shares, eligible).position(index);
+    Some(format!("step {position} ({share}): {} of {pods}", share.of(eligible)))
 }
 
 /// What the rollback of an adopted run does to the pod template.

@@ -205,6 +205,7 @@ fn poison_event(event: &mut Event, payload: &str) {
                 .collect();
             result.next.iter_mut().for_each(|next| next.flags = format!(" deployment/{payload}"));
         }
+        Event::Figures { figures, .. } => figures.iter_mut().for_each(|figure| figure.evaluator = payload.into()),
         Event::StepAtTarget { .. } | Event::StepPassed { .. } => {}
     }
 }

@@ -45,7 +45,7 @@ fn message(error: &PreflightError) -> String {
             format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
         }
         E::Branch { workload, objection } => format!("{workload}: {objection}"),
-        E::NoEligiblePods { workload, reasons } => no_eligible_pods(workload, reasons),
+        E::NoEligiblePods { workload, reasons, .. } => no_eligible_pods(workload, reasons),
         E::Irreversible(change) => change.to_string(),
         E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
@@ -120,7 +120,10 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::ResizeForbidden(_) => vec![hint!["`", Suggestion::kapr("check"), "` lists the missing permissions"]],
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
         E::Branch { workload, objection } => branch::hints(workload, objection),
-        E::NoEligiblePods { workload, reasons } => match &reasons[..] {
+        E::NoEligiblePods { corrected: Some(rollout), reasons, .. } if reasons.len() == 1 => {
+            vec![hint!["to keep the class: ", (**rollout).clone()]]
+        }
+        E::NoEligiblePods { workload, reasons, .. } => match &reasons[..] {
             [(_, _, reason)] => Vec::from_iter(status_hint(workload, reason)),
             several => several.iter().take(MAX_LISTED).map(describe_reason).map(Hint::from).collect(),
         },
@@ -350,7 +353,7 @@ fn permission_hints(missing: &MissingPermissions) -> Vec<Hint> {
 
 fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<Hint> {
     let history = command("history", workload).with_flags(&format!(" --run {}", denial.run)).into();
-    if denial.cause.is_static_policy() {
+    if denial.cause.needs_new_pods() {
         // Retrying cannot help: only new pods can get the values.
         let advice = "such pods cannot be resized in place: put the values into the template, which replaces the pods";
         return vec![

@@ -16,6 +16,8 @@ pub(crate) struct Prompt {
     title: String,
     fields: Vec<(&'static str, String)>,
     warnings: Vec<String>,
+    /// What `y` and `v` do, if `--verify` is offered.
+    answers: Option<[String; 2]>,
 }
 
 impl Prompt {
@@ -56,6 +58,16 @@ impl Prompt {
         Self { warnings, ..self }
     }
 
+    #[must_use]
+    pub(crate) fn offering_verify(mut self, yes: String, verify: String) -> Self {
+        self.fields.retain(|(label, _)| *label != "time");
+        Self { answers: Some([yes, verify]), ..self }
+    }
+
+    pub(crate) const fn offers_verify(&self) -> bool {
+        self.answers.is_some()
+    }
+
     /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.
     pub(crate) fn render(&self, columns: usize) -> String {
         let line = |label: &str, value: &str| wrap_hanging(&format!("{label}{}", sanitize(value)), columns) + "\n";
@@ -63,6 +75,7 @@ impl Prompt {
         let warnings = self.warnings.iter().map(|warning| line("Warning: ", warning));
         let mut sections = vec![line("", &self.title), fields.collect::<String>()];
         sections.extend(warnings);
+        sections.extend(self.answers.iter().map(|[yes, verify]| line("  y  ", yes) + &line("  v  ", verify)));
         sections.retain(|section| !section.is_empty());
         sections.join("\n") + if sections.len() > 1 { "\n" } else { "" }
     }

@@ -54,6 +54,8 @@ pub struct Behavior {
     pub image_pull_fails: bool,
     /// How long the kubelet's counters lag behind (`metrics-lag`).
     pub metrics_lag: Duration,
+    /// The kubelet's `cpuCFSQuotaPeriod`.
+    pub cfs_period: Duration,
     /// How far back before the pod's start Prometheus has usage history (`history`).
     pub history: Duration,
     /// In this last part of its history, the pod waited for CPU at each daily peak (`crowded-history`).
@@ -109,6 +111,7 @@ impl Default for Behavior {
             startup_cpu: None,
             image_pull_fails: false,
             metrics_lag: Duration::from_secs(10),
+            cfs_period: Duration::from_millis(100),
             history: Duration::ZERO,
             crowded_history: Duration::ZERO,
             unscraped: false,

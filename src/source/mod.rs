@@ -387,6 +387,23 @@ fn reject_duplicates(loaded: &[LoadedRecommendation]) -> Result<(), SourceError>
     Ok(())
 }
 
+impl LoadedRecommendation {
+    /// Applies `--requests-only`, which the source's policy can also ask for. `None` if no value is left.
+    pub(crate) fn restricted(mut self, requests_only: bool) -> Option<Self> {
+        if !requests_only && self.policy.requests_only != Some(true) {
+            return Some(self);
+        }
+
+        let requests = self.recommendation.containers().settings().filter(|value| !value.slot.key.is_limit()).collect();
+        self.recommendation = Recommendation::new(self.recommendation.workload.clone(), requests).ok()?;
+        self.policy.requests_only = Some(true);
+        if let Some(options) = &mut self.recommender_options {
+            options.proportional_limits.clear();
+        }
+        Some(self)
+    }
+}
+
 #[cfg(test)]
 mod tests;
 

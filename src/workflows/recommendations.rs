@@ -70,6 +70,7 @@ impl SourceArgs {
         let mut loaded = self.load_from_source(scope, chosen, session).await?;
         let has_names = !named.is_empty();
         self.retain_named(&mut loaded.items, named, scope)?;
+        loaded.items = self.restrict(loaded.items)?;
         let Some(session) = session else { return Ok(loaded) };
 
         loaded.is_partial |= matched.unread.report(session);
@@ -85,6 +86,24 @@ impl SourceArgs {
             }
         }
         Ok(Loaded { items: self.fit_all(loaded.items, has_names, session).await?, ..loaded })
+    }
+
+    /// Applies `--requests-only`.
+    fn restrict(&self, all: Vec<LoadedRecommendation>) -> CommandResult<Vec<LoadedRecommendation>> {
+        let mut restricted = Vec::new();
+        for loaded in all {
+            let notice = format!("skipped: the recommendation for {} has only limits", loaded.recommendation.workload);
+            match loaded.restricted(self.requests_only) {
+                Some(loaded) => restricted.push(loaded),
+                None => self.notifier()(&notice),
+            }
+        }
+
+        if restricted.is_empty() {
+            return Err(CommandError::usage("no recommendation has a request")
+                .hint("omit --requests-only (requestsOnly in a file)"));
+        }
+        Ok(restricted)
     }
 
     /// Fails if a name has no recommendation.

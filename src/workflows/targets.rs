@@ -59,6 +59,12 @@ pub(crate) async fn resolve<'a>(
 }
 
 async fn resolve_in(args: &RolloutArgs, session: &Session) -> CommandResult<Resolved> {
+    if args.selection().is_git() && args.recommendation.source.requests_only {
+        return Err(CommandError::usage(
+            "--requests-only cannot be used with --from git, because the merge deploys the limits too",
+        )
+        .hint("pass it to `commit -f` instead"));
+    }
     if args.selection().is_git() {
         return Box::pin(branch::rollout::resolve(args, session)).await;
     }

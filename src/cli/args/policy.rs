@@ -143,6 +143,8 @@ impl PolicyFlags {
             allow_one_way: self.allow_one_way,
             allow_preemption: self.allow_preemption,
             only_current: self.only_current,
+            // The flag belongs to the source, which commands without a run have too.
+            requests_only: None,
             require_history: self.require_history,
             persist: self.persist,
             persist_warn: self.persist_warn,

@@ -20,6 +20,11 @@ pub struct SourceArgs {
     pub set: Vec<String>,
     #[command(flatten)]
     pub resources: ResourceFlags,
+    /// Take only the requests from a file or a VPA, and keep the limits
+    ///
+    /// Without it, kapr scales the limits with the requests of a VPA, unless its controlledValues is `RequestsOnly`.
+    #[arg(long)]
+    pub requests_only: bool,
     /// Fail instead of skipping unusable entries of a report or list
     #[arg(long)]
     pub strict: bool,

@@ -18,30 +18,46 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     }
     // The read below blocks this task, which therefore cannot react to a signal.
     let exit = signals::exit_at_first(" cancelled; this request changed nothing");
-    let answer = ask(&prompt.into());
+    let answer = ask(&prompt.into()).map(|answer| answer == PromptAnswer::Yes);
     exit.inspect(JoinHandle::abort);
     answer
 }
 
-fn ask(prompt: &Prompt) -> CommandResult<bool> {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PromptAnswer {
+    No,
+    Yes,
+    /// Yes, with `--verify`. Only a prompt that offers it takes this answer.
+    Verify,
+}
+
+fn ask(prompt: &Prompt) -> CommandResult<PromptAnswer> {
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));
     }
     super::progress::clear();
-    write_stderr_verbatim(&format!("{}Continue? [y/N] ", prompt.render(stderr_columns())));
+    let choices = if prompt.offers_verify() { "y/v/N" } else { "y/N" };
+    write_stderr_verbatim(&format!("{}Continue? [{choices}] ", prompt.render(stderr_columns())));
     let mut answer = String::new();
     // The buffer holds one byte, so that the answers to later prompts stay in the stream.
     BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
-    let confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
-    if !confirmed {
-        write_stderr("cancelled; this request changed nothing\n");
-    }
-    Ok(confirmed)
+    Ok(match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => PromptAnswer::Yes,
+        "v" | "verify" if prompt.offers_verify() => PromptAnswer::Verify,
+        _ => {
+            write_stderr("cancelled; this request changed nothing\n");
+            PromptAnswer::No
+        }
+    })
 }
 
 /// Prompts on another thread, so that a signal returns an error and the caller can clean up.
 pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
+    Ok(ask_interruptibly(prompt).await? == PromptAnswer::Yes)
+}
+
+pub(crate) async fn ask_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<PromptAnswer> {
     let (signals, prompt) = (signals::current()?, prompt.into());
     let answer = tokio::task::spawn_blocking(environment::inherit(move || ask(&prompt)));
     tokio::select! {
@@ -51,7 +67,7 @@ pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandR
             write_stderr("\n");
             Err(CommandError::from_message(ErrorKind::from_signal(signal), "cancelled; this request changed nothing"))
         }
-        answer = answer => answer.unwrap_or(Ok(false)),
+        answer = answer => answer.unwrap_or(Ok(PromptAnswer::No)),
     }
 }
 

@@ -106,6 +106,9 @@ pub struct CommitArgs {
     /// With -f or --drop-blocked: leave out the decreases that no canary can test
     #[arg(long)]
     pub require_canary: bool,
+    /// With -f, take only the requests, and keep the limits
+    #[arg(long, requires = "filename")]
+    pub requests_only: bool,
     /// Refuse an edit that rendering cannot verify or admission rejects
     #[arg(long)]
     pub strict: bool,

@@ -32,7 +32,7 @@ pub(super) struct Proposed {
 impl Proposed {
     pub(super) async fn read(args: &CommitArgs, session: &Session, git: &Git) -> CommandResult<Self> {
         let delivery = if args.all_values { Delivery::ResizeOrNewPods } else { Delivery::Resize };
-        let source = SourceArgs { delivery, ..SourceArgs::of(&args.selection) };
+        let source = SourceArgs { delivery, requests_only: args.requests_only, ..SourceArgs::of(&args.selection) };
         let mut loaded = source.read(&session.source_scope(), Some(session)).await?;
         if args.all_values {
             Box::pin(retain_with_room(&mut loaded, session)).await?;

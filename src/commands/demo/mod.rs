@@ -1,5 +1,6 @@
 //! `kubectl kapr demo`: rollout and eviction scenarios on an embedded cluster, offline and in under a minute.
 
+mod canary;
 pub(crate) mod evict;
 pub(crate) mod fleet;
 mod recommend;
@@ -56,6 +57,7 @@ const COLLECTION_LAG: Duration = Duration::from_secs(2);
 pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     environment::spawn(signals::exit_demo_on_signal());
     match (args.scenario, args.scenario.script()) {
+        (Scenario::Canary, Some(script)) => canary::run(&script, output).await,
         (scenario, Some(script)) => run_script(scenario, &script, output).await,
         (Scenario::Fleet, None) => fleet::run(output).await,
         (Scenario::Recommend, None) => recommend::run(output).await,
@@ -73,7 +75,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
     );
     write_stderr(&Shell::NATIVE.continue_lines(&intro));
     if scenario.uses_analysis() {
-        cluster.wait_for_baseline().await;
+        cluster.wait_for_baseline(LOOKBACK + COLLECTION_LAG).await;
     }
     let clusters = Clusters::single(cluster.session(output).await?);
     if scenario == Scenario::Deferred {
@@ -163,6 +165,8 @@ impl DemoCluster {
         let behavior = Behavior {
             start_delay: Duration::from_millis(200),
             actuation_delay: Duration::from_millis(700),
+            // A window of a few seconds then has enough periods.
+            cfs_period: Duration::from_millis(20),
             ..Behavior::default()
         };
         let config = SandboxConfig { nodes: script.nodes.clone(), behavior, ..SandboxConfig::default() };
@@ -211,8 +215,7 @@ impl DemoCluster {
     }
 
     /// Waits for one lookback window of samples, which the analysis needs as its baseline.
-    async fn wait_for_baseline(&self) {
-        let wait = LOOKBACK + COLLECTION_LAG;
+    async fn wait_for_baseline(&self, wait: Duration) {
         write_stderr(&format!("The embedded Prometheus collects pod metrics for {}s first.\n\n", wait.as_secs()));
         tokio::time::sleep(wait).await;
     }

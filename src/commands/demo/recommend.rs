@@ -19,7 +19,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let manifest = format!("{SHOP}---{PROMETHEUS_SERVICE}");
     let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, SHOP_PODS, "4 deployments").await?;
     write_stderr("\n");
-    cluster.wait_for_baseline().await;
+    cluster.wait_for_baseline(super::LOOKBACK + super::COLLECTION_LAG).await;
     write_stderr(
         "It also has two weeks of usage data. Ask for a recommendation:\n\n    kubectl kapr recommend -n shop\n\n",
     );

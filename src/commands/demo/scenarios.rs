@@ -8,8 +8,10 @@ use crate::sandbox::NodeConfig;
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scenario {
-    /// Eleven pods are resized in three steps
+    /// A CPU limit that is too low is measured and rolled back, and then a good one passes
     #[default]
+    Canary,
+    /// Eleven pods are resized in three steps
     Healthy,
     /// Values are computed from two weeks of usage, then rolled out with analysis and a startup check
     Recommend,
@@ -53,7 +55,7 @@ pub(crate) struct Script {
 
 /// CPU demand, traffic and metrics lag for the analysis scenarios.
 const METRICS_ANNOTATIONS: &str =
-    "{sandbox.kapr.dev/cpu-demand: 200m, sandbox.kapr.dev/request-rate: '50', sandbox.kapr.dev/metrics-lag: 1s}";
+    "{sandbox.kapr.dev/cpu-demand: 200m, sandbox.kapr.dev/request-rate: '100', sandbox.kapr.dev/metrics-lag: 1s}";
 
 impl Scenario {
     /// The scenario's `--persist` mode.
@@ -67,7 +69,7 @@ impl Scenario {
 
     /// Whether the scenario uses `--analyze`.
     pub(crate) const fn uses_analysis(self) -> bool {
-        matches!(self, Self::Throttled | Self::NoData)
+        matches!(self, Self::Canary | Self::Throttled | Self::NoData)
     }
 
     /// `None` for scenarios that have their own module.
@@ -84,6 +86,12 @@ impl Scenario {
         };
         Some(match self {
             Self::Evict | Self::Fleet | Self::Recommend => return None,
+            Self::Canary => Script {
+                intro: "The 11 pods use 280m of CPU each, with a limit of 400m. First, try a limit that is far too low.",
+                set_value: "app=limits.cpu=100m",
+                annotations: "{sandbox.kapr.dev/cpu-demand: 280m, sandbox.kapr.dev/request-rate: '100', sandbox.kapr.dev/metrics-lag: 1s}",
+                ..self.analysis_script(defaults)
+            },
             Self::Healthy => Script {
                 intro: "A recommender reports that the 11 pods request too little CPU: 100m should be 250m. \
                         Their memory limit is raised as well.",

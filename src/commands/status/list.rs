@@ -269,7 +269,7 @@ async fn overview(
     for listed in inventory.workloads.values() {
         let ListedWorkload { view, pods, .. } = listed;
         let throttled = throttling.by_workload.remove(&view.reference).unwrap_or_default();
-        let reports = Reports { throttled, ..inventory.reports.of(&view.reference) };
+        let reports = Reports { throttled, is_verified: args.verify, ..inventory.reports.of(&view.reference) };
 
         let mut row = workload_row(listed, &runs, &reports, now);
         for job in listed.open_jobs() {

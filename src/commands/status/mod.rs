@@ -169,6 +169,7 @@ async fn diagnose(
         let mut throttling =
             findings::read_throttling(args, session, &[(&workload.reference, status.pod_views())]).await?;
         session.warn(throttling.gap.as_slice());
+        status.reports.is_verified = true;
         status.reports.throttled = throttling.by_workload.remove(&workload.reference).unwrap_or_default();
     }
     Box::pin(session.status_reader().diagnose(status, workload)).await;

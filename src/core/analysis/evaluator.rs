@@ -132,8 +132,18 @@ pub struct QuerySet {
     pub queries: Vec<String>,
     /// The queries fetch the baseline from before the run's first write.
     pub is_baseline: bool,
-    /// The queries belong to the early check.
-    pub is_early: bool,
+    pub window: WindowKind,
+}
+
+/// What a window is measured for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WindowKind {
+    /// The only kind that can pass a step.
+    Full,
+    /// Of the early check, which can fail a step.
+    Early,
+    /// The time since the resize, before the first early check. Its values are only displayed.
+    Preview(Duration),
 }
 
 /// The ends of the baseline windows, where they are known.

@@ -150,7 +150,7 @@ fn applicable_pods<'a>(
 ) -> BTreeSet<&'a str> {
     // `NotApplicable` depends only on the pod, so sampling an empty result in an arbitrary window reveals it.
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
-    let window = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
+    let window = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag, is_preview: false };
     let no_series = QueryResult::default();
     let index = SeriesIndex::new(&no_series, evaluator);
     let applies = |pod: &&ExpectedPod| evaluator.sample(pod, &index, &window).state != SampleState::NotApplicable;

@@ -1,13 +1,15 @@
 //! The checks that a run uses, and the suggestion to add them to a run that lowers a value.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::caveat::Gap;
-use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::usage::UsageRisk;
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::record::journal::Reference;
 use crate::core::record::run::policy::Policy;
@@ -143,11 +145,38 @@ impl PreflightReport {
         distinct.into_iter().cloned().collect()
     }
 
-    /// Suggests an analysis for a run that lowers a value without one.
+    /// Whether a new run lowers a value without an analysis.
+    pub(crate) fn lacks_analysis(&self, spec: &RunSpec) -> bool {
+        let is_requested = spec.policy.verify || spec.policy.analysis.is_enabled();
+        !is_requested && !self.is_resumed(spec) && !self.lowered_values(spec).is_empty()
+    }
+
     pub(super) fn analysis_suggestion(&self, spec: &RunSpec) -> Option<String> {
-        let is_unchecked =
-            !spec.policy.verify && !spec.policy.analysis.is_enabled() && !self.lowered_values(spec).is_empty();
-        is_unchecked.then(|| SUGGESTION.to_owned())
+        self.lacks_analysis(spec).then(|| SUGGESTION.to_owned())
+    }
+
+    /// Those that `--verify` would settle.
+    pub(crate) fn warnings_about_checks(&self, spec: &RunSpec) -> Vec<String> {
+        let untested = self.safety.startup_warning.clone().filter(|_| spec.policy.verify_startup.is_none());
+        self.analysis_suggestion(spec).into_iter().chain(untested).collect()
+    }
+
+    /// Whether `--verify` asks for a trial pod. The warning also covers a limit that is only below the one with which the
+    /// pods started.
+    pub(crate) fn needs_trial(&self, spec: &RunSpec) -> bool {
+        self.lowered_values(spec).iter().any(|key| key.is_limit()) || self.safety.startup_warning.is_some()
+    }
+
+    /// Under `--verify`. A request has no effect until its node is full, so more windows would show nothing new.
+    pub(crate) fn skips_middle_steps(&self, spec: &RunSpec) -> bool {
+        self.lowered_values(spec).iter().all(|key| !key.is_limit()) && spec.policy.steps == Steps::default()
+    }
+
+    pub(crate) fn min_verified_duration(&self, spec: &RunSpec) -> Duration {
+        let mut policy = self.policy(spec);
+        policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
+        policy.analysis.chosen.skips_middle_steps = self.skips_middle_steps(spec);
+        self.plan.min_duration(&policy)
     }
 }
 

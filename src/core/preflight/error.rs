@@ -11,6 +11,7 @@ use super::runtime;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::Deployer;
 use crate::core::model::workload::operator_owner::ResourceSource;
@@ -36,7 +37,12 @@ pub enum PreflightError {
     /// The branch of `--from git` is stale, or has rejected values.
     Branch { workload: WorkloadRef, objection: Objection },
     /// Every pod is ineligible. `reasons` has one (first pod, number of pods, reason) for each distinct reason.
-    NoEligiblePods { workload: WorkloadRef, reasons: Vec<(Box<str>, usize, IneligibleReason)> },
+    NoEligiblePods {
+        workload: WorkloadRef,
+        reasons: Vec<(Box<str>, usize, IneligibleReason)>,
+        /// The rollout of the nearest values that keep the quality of service class.
+        corrected: Option<Box<Suggestion>>,
+    },
     /// A change cannot be rolled back in place, and `--allow-one-way` is not set.
     Irreversible(IrreversibleChange),
     /// Admission rejected or mutated the server-side dry run of this pod's resize.

@@ -31,11 +31,13 @@ pub struct CappedRequest {
     pub request: ResourceKey,
     pub recommended: u64,
     pub capped: u64,
+    /// The container's own limit has capped it.
+    pub is_at_limit: bool,
 }
 
 impl fmt::Display for CappedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { container, request, recommended, capped } = self;
+        let Self { container, request, recommended, capped, .. } = self;
         write!(f, "{container} {request} {} instead of {}", request.exact(*capped), request.exact(*recommended))
     }
 }
@@ -104,13 +106,20 @@ impl LimitRange {
             let Some(current) = current.get(name) else { continue };
             for (request, limit) in ResourceKey::PAIRS {
                 let Some(recommended) = values.get(request) else { continue };
-                let mut capped = self.clamp_request(recommended, current, request, limit);
+                let in_range = self.clamp_request(recommended, current, request, limit);
+                let mut capped = in_range;
                 if !proportional_limits.contains(name) {
                     capped = capped.min(current.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
                 }
                 if capped != recommended {
                     values.set(request, Some(capped));
-                    changed.push(CappedRequest { container: name.clone(), request, recommended, capped });
+                    changed.push(CappedRequest {
+                        container: name.clone(),
+                        request,
+                        recommended,
+                        capped,
+                        is_at_limit: capped < in_range,
+                    });
                 }
             }
         }

@@ -23,6 +23,7 @@ use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Maximums, Minimums};
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
+use crate::core::preflight::limit_range::CappedRequest;
 use crate::core::record::journal::Run;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::Hold;
@@ -134,16 +135,11 @@ impl FitInputs<'_> {
         if options.caps_to_limit_range {
             current = self.limit_range.with_defaults(&current);
             let (capped, changed) = self.limit_range.cap(&recommended, &current, &options.proportional_limits);
-            if !changed.is_empty() {
-                let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-                let namespace = &reference.namespace;
-                notices.push(format!(
-                    "{origin} adjusted to the LimitRange of namespace {namespace}, as the VPA does: {changed}"
-                ));
-            }
+            notices.extend(self.capping_notices(&changed));
             recommended = capped;
         }
-        let mut recommended = options.adapt(&recommended, &current);
+        let given = recommended;
+        let mut recommended = options.adapt(&given, &current);
         if let Some(min) = &self.min {
             min.raise_limits(&mut recommended, &current);
         }
@@ -163,8 +159,38 @@ impl FitInputs<'_> {
         self.skip_denied_cuts(&mut recommended, &current, notices)?;
         self.skip_hpa_requests(&mut recommended, notices)?;
         self.skip_unresizable(&mut recommended, notices)?;
+        notices.extend(self.derived_limits_notice(&given, &recommended, &current));
         Recommendation::new(reference.clone(), recommended)
             .map_err(|error| FitError { message: format!("{origin}: {error}"), hint: None })
+    }
+
+    fn capping_notices(&self, changed: &[CappedRequest]) -> Vec<String> {
+        let (by_limit, by_range): (Vec<_>, Vec<_>) = changed.iter().partition(|request| request.is_at_limit);
+        let range = format!("the LimitRange of namespace {}", self.workload.reference.namespace);
+        let limits = format!("the limits of {}", self.workload.reference);
+
+        let mut notices = Vec::new();
+        for (bound, requests) in [(range, by_range), (limits, by_limit)] {
+            let requests = requests.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            if !requests.is_empty() {
+                notices.push(format!("{} adjusted to {bound}, as the VPA does: {requests}", self.origin));
+            }
+        }
+        notices
+    }
+
+    fn derived_limits_notice(
+        &self,
+        given: &ContainerResources,
+        fitted: &ContainerResources,
+        current: &ContainerResources,
+    ) -> Option<String> {
+        let derived = fitted.settings().filter(|value| given.amount(&value.slot).is_none()).collect();
+        let cuts = lowered(&derived, [current]);
+        (!cuts.is_empty()).then(|| format!(
+"kapr has derived lower limits for {}, which keep their ratio to the requests: {}. They free no capacity; \
+                 to keep the current limits, add --requests-only",
+self.workload.reference, format_values(&cuts)))
     }
 
     fn note_containers_outside_template(

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::resources::{ResourceKey, Setting, format_set_flags};
+use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::model::team_settings::min_gap;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::error::{EvictionFallbackError, PreflightError};
@@ -18,7 +22,8 @@ pub(super) fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> 
             reasons.entry(reason.to_string()).or_insert_with(|| (pod.name.clone(), 0, reason.clone())).1 += 1;
         }
         let workload = spec.recommendation.workload.clone();
-        return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
+        let corrected = plan.ineligible().find_map(|(_, reason)| within_qos_class(spec, reason)).map(Box::new);
+        return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect(), corrected });
     }
     plan.irreversible_changes()
         .pop_first()
@@ -53,4 +58,30 @@ pub(crate) fn stale_template_error(workload: &WorkloadView) -> Option<PreflightE
 /// The error if the budget can never allow the pod's restart.
 pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Option<PreflightError> {
     budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
+}
+
+fn within_qos_class(spec: &RunSpec, reason: &IneligibleReason) -> Option<Suggestion> {
+    let mut values = spec.recommendation.containers().clone();
+    match reason {
+        IneligibleReason::QosWouldChange { from: "Guaranteed", .. } => {
+            for container in values.values_mut() {
+                for (request, limit) in ResourceKey::PAIRS {
+                    let amount = container.get(request).max(container.get(limit));
+                    container.set(request, amount);
+                    container.set(limit, amount);
+                }
+            }
+        }
+        IneligibleReason::QosWouldChange { from: "Burstable", to: "Guaranteed" } => {
+            let first = values.settings().next()?;
+            let gap = min_gap(first.slot.key);
+            let amount = if first.slot.key.is_limit() { first.amount + gap } else { first.amount.checked_sub(gap)? };
+            values.set(Setting { amount, ..first });
+        }
+        _ => return None,
+    }
+
+    let checks = if spec.policy.verify || spec.policy.analysis.is_enabled() { " --verify" } else { "" };
+    let rollout = command("rollout", &spec.recommendation.workload).with_flags(&format_set_flags(&values));
+    spec.branch.is_none().then(|| rollout.with_flags(checks))
 }

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
 use super::run_result::RunResult;
 use super::wait_reason::WaitingOn;
 use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::measurement::figure::DisplayedFigure;
 use crate::core::base::level::Level;
 use crate::core::model::recommendation::duration_text;
 use crate::core::model::recommendation::revision::Revision;
@@ -54,6 +56,13 @@ pub enum Event {
         step: usize,
         #[serde(rename = "look")]
         measurement: Box<Measurement>,
+    },
+    /// The values of a short window. They are not recorded, and are no verdict.
+    Figures {
+        step: usize,
+        figures: Vec<DisplayedFigure>,
+        /// When the first full window is complete, if the pods stay as they are.
+        until: Option<Timestamp>,
     },
     StepPassed {
         step: usize,

@@ -21,6 +21,11 @@ pub struct WaitingOn {
 }
 
 impl WaitingOn {
+    /// `None` for a timeout.
+    pub(crate) fn expected_end(&self) -> Option<Timestamp> {
+        self.until.filter(|_| !self.reason.has_timeout())
+    }
+
     /// The wait for an unreachable API server, which has no deadline.
     pub(crate) const fn api_server(message: String, since: Timestamp) -> Self {
         Self { reason: WaitReason::ApiServer { message }, since, until: None }

@@ -16,6 +16,8 @@ pub struct Reports {
     pub(crate) hpa: Option<SaturatedHpa>,
     /// By container, the percentage of its recent CPU periods in which a pod was throttled.
     pub(crate) throttled: BTreeMap<String, u64>,
+    /// `--verify` has asked Prometheus.
+    pub(crate) is_verified: bool,
     /// Sentences about what could not be read.
     pub(crate) gaps: Arc<[String]>,
 }

@@ -194,7 +194,7 @@ fn stop_notice(stop: &StopReason) -> Event {
     let why = match stop {
         StopReason::Interrupted { signal } => format!("on signal {signal}"),
         StopReason::TimedOut => "because --timeout expired".to_owned(),
-        StopReason::AwaitingApproval { step } => format!("for approval after step {}", step + 1),
+        StopReason::AwaitingApproval { .. } => "for approval of the next step".to_owned(),
         StopReason::Inconclusive { evaluator, message, .. } => {
             format!("because {evaluator} was inconclusive: {message}")
         }
@@ -313,7 +313,7 @@ mod tests {
                 Event::StepStarted { step, wanted, pods, .. } => format!("step {step} {wanted} {}", pods.join(",")),
                 Event::Pod(pod) => format!("{} {:?}", pod.name, pod.state),
                 Event::StepAtTarget { step, .. } => format!("target {step}"),
-                Event::AnalysisStarted { .. } | Event::Measured { .. } => "analysis".to_owned(),
+                Event::AnalysisStarted { .. } | Event::Measured { .. } | Event::Figures { .. } => "analysis".to_owned(),
                 Event::StepPassed { step, .. } => format!("passed {step}"),
                 Event::Result(_) => "result".to_owned(),
                 Event::Waiting { on } => on.map_or("no wait".to_owned(), |on| format!("waits for {}", on.reason)),

@@ -13,7 +13,6 @@ use crate::core::analysis::auto;
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::analysis::policy::EvaluatorSpec;
 use crate::core::model::pod::PodView;
-use crate::core::model::recommendation::steps::Steps;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::startup::{TrialContext, standby_gap};
@@ -31,15 +30,12 @@ impl PreflightRunner<'_> {
         let lowered = report.lowered_values(spec);
         if !spec.policy.analysis.is_enabled() && !lowered.is_empty() {
             self.choose_analysis(report, spec, pods).await;
-            // A request has no effect until its node is full, so more windows would show nothing new.
-            let lowers_only_requests = lowered.iter().all(|key| !key.is_limit());
+            let skips_middle_steps = report.skips_middle_steps(spec);
             if let Some(analysis) = &mut report.resolved_analysis {
-                analysis.chosen.skips_middle_steps = lowers_only_requests && spec.policy.steps == Steps::default();
+                analysis.chosen.skips_middle_steps = skips_middle_steps;
             }
         }
-        // The warning also covers a limit that is only below the one with which the pods started.
-        let lowers_limit = lowered.iter().any(|key| key.is_limit()) || report.safety.startup_warning.is_some();
-        if spec.policy.verify_startup.is_none() && lowers_limit {
+        if spec.policy.verify_startup.is_none() && report.needs_trial(spec) {
             report.safety.startup_warning = None;
             match self.check_trial(report, spec, pods).await? {
                 Ok(standby) => {

@@ -22,6 +22,7 @@ use crate::core::rollout::event::Event;
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::WaitReason;
+use crate::render::rollout::waits;
 
 /// The reporter of one workload. It prints progress and problems to stderr, and keeps its result for the summary.
 pub(crate) struct AdoptReporter {
@@ -147,7 +148,7 @@ impl Reporter for AdoptReporter {
             }
             Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
-                self.report_hold(wording::time_left(on, at));
+                self.report_hold(waits::time_left(on, at));
             }
             Event::Result(result) => self.report_result(result),
             _ => {}

@@ -9,7 +9,7 @@ use crate::core::rollout::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::shown_steps::ShownSteps;
-use crate::render::rollout::{state_style, wording};
+use crate::render::rollout::{state_style, waits};
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -70,6 +70,7 @@ impl Row {
             RunEvent::Waiting { .. }
             | RunEvent::Pod(_)
             | RunEvent::Measured { .. }
+            | RunEvent::Figures { .. }
             | RunEvent::StepPassed { .. }
             | RunEvent::Notice { .. }
             | RunEvent::Result(_) => {}
@@ -95,8 +96,8 @@ impl Row {
         let step = format!("step {}/{}", self.step, self.steps.count());
         // The time comes first, because a long line is cut at its end.
         let wait = self.wait.as_ref().map(|on| {
-            let left = wording::time_left(on, now).map_or_else(String::new, |left| format!("{left}: "));
-            format!("{left}waiting {}", wording::waiting_for(on))
+            let left = waits::time_left(on, now).map_or_else(String::new, |left| format!("{left}: "));
+            format!("{left}waiting {}", waits::waiting_for(on))
         });
         let status = wait.as_ref().unwrap_or(&self.status);
         let pods = format!("{}/{} pods", self.selected_pods, self.eligible_pods);

@@ -13,7 +13,7 @@ use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::shown_steps::ShownSteps;
-use crate::render::rollout::wording;
+use crate::render::rollout::waits;
 use crate::render::term::sink::Sink;
 use crate::render::term::text::{self, log_line};
 
@@ -50,7 +50,7 @@ impl Plain {
             self.disconnected.remove(&member);
             matches!(wait?.reason, WaitReason::Lease { .. })
         };
-        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", wording::waiting_for(wait))))
+        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", waits::waiting_for(wait))))
     }
 
     /// The label and message for a run event, if it matters in a log shared by hundreds of workloads.
@@ -80,7 +80,8 @@ impl Plain {
             | RunEvent::Pod(_)
             | RunEvent::StepAtTarget { .. }
             | RunEvent::AnalysisStarted { .. }
-            | RunEvent::Measured { .. } => None,
+            | RunEvent::Measured { .. }
+            | RunEvent::Figures { .. } => None,
             RunEvent::Waiting { on } => self.wait_line(member, on.as_ref()),
             RunEvent::Result(_) => self.wait_line(member, None),
         }

@@ -111,7 +111,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
         page.field("note", &warning);
     }
     if let Some(denial) = preflight.record.denial(&revision) {
-        let next_step = if denial.cause.is_static_policy() {
+        let next_step = if denial.cause.needs_new_pods() {
             "such pods cannot be resized in place: put the values into the template".into()
         } else {
             hint!["a rollout is refused until you run: ", command("allow", workload).operand(&revision)]

@@ -130,14 +130,8 @@ pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'
     })
 }
 
-/// Formats an evaluator's value. The unitless values of built-in evaluators are ratios, which are shown in percent.
 pub(crate) fn format_value(evaluator: &str, value: Decimal) -> String {
-    let unit = Unit::of(evaluator);
-    if unit != Unit::Number || evaluator == restarts::NAME || evaluator_description(evaluator).is_none() {
-        return unit.format(value);
-    }
-    let percent = Decimal::millionths(value.get_millionths().saturating_mul(100));
-    format!("{percent:.0} %")
+    Unit::of(evaluator).format(value).replace('%', " %")
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ fn write_overview(out: &mut String, sections: &[&Section]) {
             memory,
         ]
     });
-    write_table(out, &["Workload", "Outcome", "Pods", "CPU", "Memory"], rows);
+    write_table(out, &["Workload", "Outcome", "Pods", "CPU requests", "Memory requests"], rows);
 }
 
 /// `level` is the Markdown level of the section's headings.

@@ -280,7 +280,12 @@ fn other_runs(run: &RunReport) -> Vec<OtherRunRow> {
         effect: match effect {
             RunEffect::Changed(change) => {
                 let [cpu, memory] = [Figure::cpu(change), Figure::memory(change)];
-                format!("{}: CPU {}, memory {}", plural(change.pods, "pod"), cpu.difference, memory.difference)
+                format!(
+                    "{}: CPU requests {}, memory requests {}",
+                    plural(change.pods, "pod"),
+                    cpu.difference,
+                    memory.difference
+                )
             }
             RunEffect::Unchanged | RunEffect::Lost | RunEffect::Unknown(_) => {
                 no_change_reason(effect).unwrap_or_default()

@@ -15,7 +15,7 @@ use crate::core::status::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
 };
-use crate::render::term::text::{self, plural};
+use crate::render::term::text::{self, join_with_and, plural};
 
 /// A sentence and its optional command.
 pub(crate) struct Advice {
@@ -225,18 +225,32 @@ impl Format {
             n => Some(format!("{n} {many}")),
         };
         let unconfirmed = totals.needing_attention - totals.regressed;
-        let others = [
+        let findings = [
             (totals.regressed > 0).then(|| format!("{} regressed", totals.regressed)),
             (unconfirmed > 0).then(|| format!("{unconfirmed} may have regressed")),
+        ];
+        let findings = findings.into_iter().flatten().collect::<Vec<_>>();
+        if !findings.is_empty() {
+            out = format!("{out} {}.", join_with_and(&findings));
+        }
+        if report.count(ReportStatus::Done) == workloads {
+            return out;
+        }
+
+        // A workload can have new values from an earlier run, so these are counted by themselves.
+        let others = [
+            count(ReportStatus::Done, "is done", "are done"),
             count(ReportStatus::RollbackIncomplete, "needs attention", "need attention"),
             count(ReportStatus::Stopped, "is stopped", "are stopped"),
             count(ReportStatus::InProgress, "is in progress", "are in progress"),
             count(ReportStatus::RolledBack, "was rolled back", "were rolled back"),
             count(ReportStatus::Undone, "was undone", "were undone"),
+            count(ReportStatus::Aborted, "was aborted", "were aborted"),
+            count(ReportStatus::Superseded, "was superseded", "were superseded"),
             (!report.unread.is_empty()).then(|| format!("{} could not be read", report.unread.len())),
         ];
         let others = others.into_iter().flatten().collect::<Vec<_>>();
-        if others.is_empty() { out } else { format!("{out} {}.", join_with_and(&others)) }
+        format!("{out} Of their latest runs, {}.", join_with_and(&others))
     }
 
     /// A sentence about something that the run did not observe.
@@ -423,14 +437,6 @@ pub(crate) fn baseline_text(target: &TargetValue) -> String {
 /// A counted noun with the matching form of its verb: `1 pod was`, `2 pods were`.
 pub(crate) fn count_with_verb(count: usize, noun: &str, one: &str, many: &str) -> String {
     format!("{} {}", plural(count, noun), if count == 1 { one } else { many })
-}
-
-/// `a, b and c`.
-fn join_with_and(parts: &[String]) -> String {
-    match parts {
-        [leading @ .., last] if !leading.is_empty() => format!("{} and {last}", leading.join(", ")),
-        _ => parts.concat(),
-    }
 }
 
 /// Escapes terminal control characters. The template does the HTML escaping.

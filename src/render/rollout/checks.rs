@@ -1,20 +1,23 @@
 //! The results of a run's checks and the startup warnings, as text that all output formats share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::caveats::{Caveats, Detail};
 use super::wording;
 use crate::core::analysis::caveat::OptionalCheck;
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::PreflightReport;
 use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
 use crate::core::record::run::outcome::{Conclusion, StopReason};
+use crate::core::record::standing::lowered;
 use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::fleet::FleetMember;
 use crate::core::rollout::run_result::RunResult;
 use crate::render::term::text;
+use crate::render::term::text::join_with_and;
 
 /// The maximum number of workloads named in a warning.
 const MAX_NAMES: usize = 3;
@@ -146,6 +149,25 @@ pub(crate) fn trial_log(TrialLog { pod, container, text: log }: &TrialLog) -> St
         .chain(lines)
         .map(|line| crate::render::term::text::sanitize(&line).into_owned() + "\n")
         .collect()
+}
+
+/// What lowering these values can do to pods that stay ready.
+pub(crate) fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
+    let harms = lowered.into_iter().map(|key| match key {
+        ResourceKey::RequestsCpu => "CPU contention",
+        ResourceKey::RequestsMemory => "usage above the memory request",
+        ResourceKey::LimitsCpu => "CPU throttling",
+        ResourceKey::LimitsMemory => "a lack of memory",
+    });
+    join_with_and(&harms.map(str::to_owned).collect::<Vec<_>>())
+}
+
+/// For a run that could have had an analysis.
+pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<String> {
+    result.next.iter().find(|command| command.measures())?;
+    let cuts = lowered(&result.target, result.pods.iter().map(|pod| &*pod.baseline));
+    let harms = possible_harms(cuts.settings().map(|cut| cut.slot.key).collect());
+    (!cuts.is_empty()).then(|| format!("Warning: the pods were not checked for {harms}."))
 }
 
 #[cfg(test)]

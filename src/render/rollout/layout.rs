@@ -9,9 +9,9 @@ use jiff::Timestamp;
 
 use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
 use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
-use super::wording;
 use crate::core::base::level::Level;
 use crate::core::record::run::pod_state::PodState;
+use crate::render::rollout::waits;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
@@ -72,7 +72,7 @@ impl RunViewModel {
         }
         lines.extend(self.rollback_lines(width, detail));
         if detail != DetailLevel::Tiny {
-            lines.extend(self.analysis_lines());
+            lines.extend(self.analysis_lines(now));
         }
         let footer = self.footer_lines(width, detail, now);
         let free_lines = height.saturating_sub(lines.len() + footer.len());
@@ -84,7 +84,7 @@ impl RunViewModel {
 
     /// The lines before the run starts: the wait for the lease and any notices.
     fn lines_before_start(&self, width: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
-        let countdown = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now));
+        let countdown = self.waiting.as_ref().and_then(|waiting| waits::countdown(waiting, now));
         let mut lines = countdown.map_or_else(Vec::new, |message| {
             wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, 2)
         });
@@ -212,16 +212,14 @@ impl RunViewModel {
         }
         let max_lines = if detail == DetailLevel::Full && width < ONE_LINE_WAIT_WIDTH { 2 } else { 1 };
         let wait_start = lines.len();
-        if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
+        if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| waits::countdown(waiting, now)) {
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, max_lines));
         } else if let Some(waiting) = &self.waiting {
-            let message = format!("waiting {} {}", text::age_at(waiting.since, now), wording::waiting_for(waiting));
+            let message = waits::live_wait(waiting, now);
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, max_lines));
             // Show the end condition once half of the timeout has elapsed.
-            if wording::is_late(waiting, now) {
-                // The time comes first, so that it is never truncated.
-                let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
-                let condition = self.flags.add_to(&format!("  {left}{}", wording::waiting_until(waiting)));
+            if waits::is_late(waiting, now) {
+                let condition = self.flags.add_to(&format!("  {}", waits::waiting_until(waiting)));
                 lines.push(Line::new().with(TextStyle::Plain, condition));
             }
         } else {

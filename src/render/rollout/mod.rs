@@ -11,5 +11,6 @@ pub(crate) mod shown_steps;
 pub(crate) mod state_style;
 pub(crate) mod summary;
 pub(crate) mod view_model;
+pub(crate) mod waits;
 pub mod wording;
 pub(crate) mod workload_event;

@@ -9,8 +9,10 @@ use std::io;
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::analysis::figure_text;
 use super::view_model::RunViewModel;
 use super::wording;
+use crate::core::analysis::measurement::figure::DisplayedFigure;
 use crate::core::base::level::Level;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::record::run::pod_state::PodState;
@@ -19,6 +21,7 @@ use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::analysis::measurement;
+use crate::render::rollout::waits;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
@@ -32,6 +35,7 @@ pub(crate) struct Plain {
     /// The kind of the last reported wait, while it lasts.
     reported_wait: Option<std::mem::Discriminant<WaitReason>>,
     last_status_at: Option<Timestamp>,
+    last_figures_at: Option<Timestamp>,
     /// The steps, and how many pods were eligible when the run began.
     steps_and_eligible: Option<(Vec<Share>, usize)>,
 }
@@ -39,6 +43,8 @@ pub(crate) struct Plain {
 /// The batching interval, and the minimum duration of a reported wait.
 const BATCH_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
 const STATUS_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+const FIGURES_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
+
 /// Maximum pod names per line.
 const MAX_NAMES: usize = 5;
 
@@ -51,6 +57,7 @@ impl Plain {
             batch_since: None,
             reported_wait: None,
             last_status_at: None,
+            last_figures_at: None,
             steps_and_eligible: None,
         }
     }
@@ -152,7 +159,7 @@ impl Plain {
         message.push_str(&self.view.counts_summary());
         if let Some(waiting) = &self.view.waiting {
             // A countdown is a complete sentence; any other wait continues the word "waiting".
-            let prefix = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
+            let prefix = if waits::countdown(waiting, now).is_some() { "" } else { "waiting " };
             let separator = if message.is_empty() { "" } else { "; " };
             let _ = write!(message, "{separator}{prefix}{}", wait_sentence(waiting, now));
         }
@@ -219,8 +226,21 @@ impl Plain {
                 self.write_line(at, label, &text::sanitize(message));
             }
             Event::Result(result) => self.write_result(at, result),
+            Event::Figures { figures, .. } => self.write_figures(at, figures),
             Event::Pod(_) | Event::Waiting { .. } => {}
         }
+    }
+
+    fn write_figures(&mut self, at: Timestamp, figures: &[DisplayedFigure]) {
+        let texts = figures.iter().filter_map(figure_text).collect::<Vec<_>>();
+        let due = self.last_figures_at.map_or(at, |last| last + FIGURES_INTERVAL);
+        if texts.is_empty() || at < due {
+            return;
+        }
+
+        // The figures arrive at their own pace, which must not stretch the interval.
+        self.last_figures_at = Some(due.max(at - FIGURES_INTERVAL / 2));
+        self.write_line(at, "so far", &texts.join("; "));
     }
 
     fn write_result(&mut self, at: Timestamp, result: &RunResult) {
@@ -237,12 +257,12 @@ impl Plain {
 
 /// `for 1 pod …, 12s elapsed, until … (4m59s left)`, or the complete sentence of a countdown.
 fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
-    if let Some(countdown) = wording::countdown(waiting, now) {
+    if let Some(countdown) = waits::countdown(waiting, now) {
         return countdown;
     }
-    let (elapsed, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
-    let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    format!("{reason}, {elapsed} elapsed, {}{left}", wording::waiting_until(waiting))
+    let (elapsed, reason) = (text::age_at(waiting.since, now), waits::waiting_for(waiting));
+    let left = waits::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
+    format!("{reason}, {elapsed} elapsed, {}{left}", waits::waiting_until(waiting))
 }
 
 impl Reporter for Plain {

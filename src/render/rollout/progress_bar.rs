@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::view_model::{RunViewModel, StepPhase};
 use crate::core::record::run::pod_state::PodState;
+use crate::render::rollout::analysis::AnalysisRow;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
@@ -52,7 +53,7 @@ impl RunViewModel {
         let current = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
         let spent = current.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
         let is_overdue = spent > step_duration * 2;
-        let needs_more_windows = self.analysis.iter().flat_map(|(_, latest)| latest).any(|latest| latest.shows_harm());
+        let needs_more_windows = self.analysis.iter().any(AnalysisRow::shows_harm);
         if step_duration.is_zero() || is_overdue || needs_more_windows {
             return None;
         }

@@ -13,16 +13,23 @@ struct Step {
 }
 
 impl ShownSteps {
+    pub(crate) fn planned(shares: &[Share], eligible: usize) -> Self {
+        let mut steps = Vec::<Step>::new();
+        for share in shares {
+            let adds_pods = steps.iter().all(|earlier| earlier.share.of(eligible) < share.of(eligible));
+            steps.push(Step { share: *share, adds_pods });
+        }
+        Self(steps)
+    }
+
+    /// `2 of 3`.
+    pub(crate) fn position(&self, step: usize) -> String {
+        format!("{} of {}", self.number(step), self.count())
+    }
+
     pub(crate) fn apply(&mut self, event: &Event) {
         match event {
-            Event::Started(started) => {
-                self.0.clear();
-                for share in &started.steps {
-                    let pods = share.of(started.eligible);
-                    let adds_pods = self.0.iter().all(|earlier| earlier.share.of(started.eligible) < pods);
-                    self.0.push(Step { share: *share, adds_pods });
-                }
-            }
+            Event::Started(started) => *self = Self::planned(&started.steps, started.eligible),
             Event::StepStarted { step, share, pods, .. } => {
                 let Some(planned) = self.0.get_mut(*step) else { return };
                 planned.adds_pods |= !pods.is_empty();

@@ -78,7 +78,8 @@ impl Summary {
         lines.extend(fields("checks", checks));
         lines.extend(fields("preempted", preempted_line(result)));
 
-        let next = result.next.iter().enumerate().filter(|(index, next)| *index == 0 || next.is_follow_up());
+        let step = result.next.iter().take_while(|next| next.measures()).count();
+        let next = result.next.iter().enumerate().filter(|(index, next)| *index <= step || next.is_follow_up());
         let next = self.command_lines(next.map(|(_, command)| command));
         let rows: usize = lines.iter().chain(&next).map(|line| line.width().div_ceil(columns.max(1))).sum();
         if rows < BRIEF_ROWS {
@@ -124,7 +125,10 @@ impl Summary {
             .chain(denial_note(result))
             .chain(skip_note(result))
             .chain(new_pods_note(result));
-        let notes = notes.chain(wording::final_notes(result)).map(|message| self.note(&message));
+        let notes = notes
+            .chain(checks::unchecked_harm_note(result))
+            .chain(wording::final_notes(result))
+            .map(|message| self.note(&message));
         std::iter::once(self.outcome_line(result)).chain(notes).collect()
     }
 

@@ -9,7 +9,6 @@ use jiff::{SignedDuration, Timestamp};
 use super::shown_steps::ShownSteps;
 use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
-use crate::core::analysis::measurement::Measurement;
 use crate::core::base::level::Level;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::record::run::cause::Cause;
@@ -17,6 +16,7 @@ use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, PodEvent, ResumedStep, Started};
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::analysis::AnalysisRow;
 use crate::render::term::text;
 
 /// The displayed state of a run.
@@ -45,8 +45,10 @@ pub(crate) struct RunViewModel {
     pub(crate) counts: StateCounts,
     pub(crate) waiting: Option<WaitingOn>,
     pub(crate) notices: VecDeque<Notice>,
-    /// Each evaluator with its last measurement, in policy order.
-    pub(crate) analysis: Vec<(String, Option<Box<Measurement>>)>,
+    /// Each evaluator with its last values in this step.
+    pub(crate) analysis: Vec<AnalysisRow>,
+    /// When the first full window of the step is complete.
+    pub(crate) measuring_until: Option<Timestamp>,
     pub(crate) rollback: Option<RollbackBanner>,
     pub(crate) is_finished: bool,
     /// The widest name and node so far. Columns never shrink.
@@ -148,10 +150,12 @@ impl RunViewModel {
             }
             Event::Pod(pod) => self.apply_pod(at, pod),
             Event::StepAtTarget { step, pods } => self.end_step(*step, StepPhase::AtTarget, *pods),
-            Event::AnalysisStarted { evaluators, .. } => self.start_analysis(evaluators),
+            Event::AnalysisStarted { .. } => self.start_analysis(),
+            Event::Figures { figures, until, .. } => self.apply_figures(figures, *until),
             Event::Measured { measurement, .. } => self.apply_measurement(measurement),
             Event::StepPassed { step, pods, .. } => {
                 self.end_step(*step, StepPhase::Passed, *pods);
+                self.analysis.clear();
                 if let Some(row) = self.steps.get_mut(*step) {
                     row.took = row.began.map(|began| at.duration_since(began));
                 }

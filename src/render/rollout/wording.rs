@@ -2,8 +2,6 @@
 //!
 //! Every returned string is sanitized (`text::sanitize`).
 
-use jiff::{SignedDuration, Timestamp};
-
 use super::change;
 use super::state_style::{self, StateStyle};
 use crate::core::model::pod::resize_errors::shorten_capacity_error;
@@ -18,7 +16,6 @@ use crate::core::rollout::event::{IneligiblePod, Started};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::run_result::{OldValues, RunResult};
-use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::core::status::history::HistoryEntry;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
@@ -105,47 +102,6 @@ pub(crate) fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
     codes.into_iter().map(line).collect()
 }
 
-/// What a wait is for, as `for …`, without its duration.
-pub(crate) fn waiting_for(waiting: &WaitingOn) -> String {
-    format!("for {}", text::sanitize(&waiting.reason.to_string()))
-}
-
-/// The condition that ends a wait, as `until …`.
-pub(crate) fn waiting_until(waiting: &WaitingOn) -> String {
-    format!("until {}", waiting.reason.ends_when())
-}
-
-/// The message of a wait that is a plain countdown: `1 pod must stay ready for 10s (3s left)`.
-pub(crate) fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
-    let message = match &waiting.reason {
-        WaitReason::StayingReady { pods, min_ready } => {
-            let duration = humantime::format_duration(*min_ready);
-            format!("{} must stay ready for {duration}", text::plural(*pods, "pod"))
-        }
-        WaitReason::Pause => "the pause after the step".to_owned(),
-        WaitReason::Lease { workload, holder } => {
-            let (workload, holder) = (text::sanitize(workload), text::sanitize(holder));
-            format!("{workload} is locked by {holder}; waiting for its lease to expire")
-        }
-        _ => return None,
-    };
-    let left = time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    Some(format!("{message}{left}"))
-}
-
-/// `3s left` for a known end, or `at most 4m59s more` for a timeout. Rounded up, so that the elapsed and remaining
-/// times add up to the total.
-pub(crate) fn time_left(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
-    let left = waiting.until?.duration_since(now) + SignedDuration::from_millis(999);
-    let left = text::age(left);
-    Some(if waiting.reason.has_timeout() { format!("at most {left} more") } else { format!("{left} left") })
-}
-
-/// Whether half of the timeout has elapsed. Always true for a wait without a deadline.
-pub(crate) fn is_late(waiting: &WaitingOn, now: Timestamp) -> bool {
-    waiting.until.is_none_or(|until| now.duration_since(waiting.since) * 2 >= until.duration_since(waiting.since))
-}
-
 /// `run 3, revision 3f9a2c01de`.
 pub(crate) fn run_and_revision(started: &Started) -> String {
     format!("run {}, revision {}", started.run, started.revision)
@@ -210,7 +166,7 @@ fn except_suffix(result: &RunResult, states: &[(PodState, &str)]) -> String {
     if parts.is_empty() { String::new() } else { format!(", except {}", parts.join(", ")) }
 }
 
-/// `11 pods now have 250m CPU`.
+/// `11 pods now have a CPU request of 250m`.
 fn validated_summary(result: &RunResult, suffix: &str) -> String {
     // Adopting the pods' existing values touches no pod.
     if result.pods.is_empty() {
@@ -254,15 +210,15 @@ pub(crate) fn brief_change(before: &ContainerResources, after: &ContainerResourc
     after.iter().map(container).collect::<Vec<_>>().join("; ")
 }
 
-/// `250m CPU and a memory limit of 256Mi`. With several containers, values are listed by key instead.
+/// `a CPU request of 250m and a memory limit of 256Mi`. With several containers, values are listed by key.
 pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
     let mut containers = resources.values();
     let (Some(container), None) = (containers.next(), containers.next()) else { return values(resources) };
     let parts = container.present().map(|(key, value)| {
         let value = key.display(value);
         match key {
-            ResourceKey::RequestsCpu => format!("{value} CPU"),
-            ResourceKey::RequestsMemory => format!("{value} memory"),
+            ResourceKey::RequestsCpu => format!("a CPU request of {value}"),
+            ResourceKey::RequestsMemory => format!("a memory request of {value}"),
             ResourceKey::LimitsCpu => format!("a CPU limit of {value}"),
             ResourceKey::LimitsMemory => format!("a memory limit of {value}"),
         }
@@ -385,9 +341,7 @@ fn stopped(stop: &StopReason, is_rolling_back: bool) -> String {
     match stop {
         StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
         StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),
-        StopReason::AwaitingApproval { step } => {
-            format!("paused after step {}: the next step needs approval", step + 1)
-        }
+        StopReason::AwaitingApproval { .. } => "paused: the next step needs approval".to_owned(),
         StopReason::Inconclusive { evaluator, message, .. } => {
             let (evaluator, message) = (text::sanitize(evaluator), text::sanitize(message));
             format!("stopped: {evaluator} was inconclusive: {message}; {unfinished}")

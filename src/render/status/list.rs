@@ -160,6 +160,7 @@ pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usi
 fn next_cell(step: &NextStep) -> String {
     match step {
         NextStep::Deploy(_) => "deploy".to_owned(),
+        NextStep::Keep(commands) if commands.iter().any(Suggestion::measures) => "status --verify".to_owned(),
         step if step.is_due() => step.commands().first().map_or_else(|| "status".to_owned(), Suggestion::subcommand),
         _ => "-".to_owned(),
     }
@@ -206,7 +207,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         step.map_or_else(dash, ToString::to_string),
         pods_cell(status.final_check.as_ref(), run),
         holder,
-        text::age_at(state_since(run, &status.holder), now),
+        text::age_at(run.at, now),
         next_cell(&status.next(run).step),
     ]
 }

@@ -24,8 +24,9 @@ use crate::core::status::{PodStatus, Status, state_name, state_since, step_of};
 use crate::render::command_label::{DEPLOY_AS_USUAL, command_label};
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::followup;
+use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::state_style::{BAD, StateCounts, WARNING};
-use crate::render::rollout::{checks, wording};
+use crate::render::rollout::{checks, waits, wording};
 use crate::render::term::page::Page;
 use crate::render::term::text;
 
@@ -133,17 +134,17 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     page.fields("checks", &checks::lines(results, &scope));
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
-            && let Some(countdown) = wording::countdown(waiting, view.now)
+            && let Some(countdown) = waits::countdown(waiting, view.now)
         {
             page.field("waiting", &countdown);
         } else if status.holder.may_be_alive() {
             let age = text::age_at(waiting.since, view.now);
-            let left = wording::time_left(waiting, view.now).map_or(String::new(), |left| format!(", {left}"));
-            let (what, until) = (wording::waiting_for(waiting), wording::waiting_until(waiting));
+            let left = waits::time_left(waiting, view.now).map_or(String::new(), |left| format!(", {left}"));
+            let (what, until) = (waits::waiting_for(waiting), waits::waiting_until(waiting));
             page.messages("waiting", [format!("{age} {what}, {until}{left}")]);
         } else if !run.is_ended() && run.awaited_approval().is_none() {
             // No process is waiting, so show only what the run would wait for.
-            page.field("pending", &wording::waiting_for(waiting).replacen("for ", "", 1));
+            page.field("pending", &waits::waiting_for(waiting).replacen("for ", "", 1));
         }
     }
     if is_paused_for_adoption(status, run) {
@@ -252,8 +253,8 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     if let Some(step) = step_of(run) {
         let shares = run.started.policy.steps.shares();
         let share = shares.get(step).map_or_else(String::new, |share| format!("{share} "));
-        let _ =
-            write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), pod_counts(view));
+        let position = ShownSteps::planned(shares, run.started.eligible).position(step);
+        let _ = write!(line, ": step {share}({position}), {}", pod_counts(view));
     }
     if !view.status.holder.may_be_alive() {
         let reason = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), describe_stop);

@@ -301,6 +301,14 @@ pub(crate) fn starts_command(text: &str) -> bool {
     is_git || ["kubectl ", "helm upgrade "].iter().any(|start| text.starts_with(start))
 }
 
+/// `a, b and c`.
+pub(crate) fn join_with_and(parts: &[String]) -> String {
+    match parts {
+        [leading @ .., last] if !leading.is_empty() => format!("{} and {last}", leading.join(", ")),
+        _ => parts.concat(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

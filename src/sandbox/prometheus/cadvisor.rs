@@ -14,9 +14,6 @@ use crate::sandbox::kubelet::find_pod;
 use crate::sandbox::resources::amount;
 use crate::sandbox::state::SandboxState;
 
-/// A CFS period lasts 100 ms.
-const PERIODS_PER_SECOND: f64 = 10.0;
-
 /// Tolerance for floating-point error when rounding down.
 const FLOOR_TOLERANCE: f64 = 1e-6;
 
@@ -54,6 +51,7 @@ struct ContainerLoad {
     memory_usage: i64,
     unscraped: bool,
     lag_ms: i64,
+    periods_per_second: f64,
     request_rate: u32,
     children_lack_memory: bool,
     thrashes: bool,
@@ -170,6 +168,7 @@ impl ContainerLoad {
             memory_usage: behavior.memory_usage,
             unscraped: behavior.unscraped,
             lag_ms: super::millis(behavior.metrics_lag),
+            periods_per_second: behavior.cfs_period.as_secs_f64().recip(),
         }
     }
 
@@ -255,8 +254,8 @@ impl Meter {
             requests.fast += (served - failed) * (1.0 - load.throttled_ratio());
             oom_kills += if load.children_lack_memory { (seconds * OOM_KILLS_PER_SECOND).floor() } else { 0.0 };
             if load.cpu_limit.is_some() && load.cpu_demand >= IDLE_MILLICORES {
-                periods += seconds * PERIODS_PER_SECOND;
-                throttled += seconds * PERIODS_PER_SECOND * load.throttled_ratio();
+                periods += seconds * load.periods_per_second;
+                throttled += seconds * load.periods_per_second * load.throttled_ratio();
             }
         }
         let floor = |count: f64| (count + FLOOR_TOLERANCE).floor();
@@ -292,6 +291,7 @@ mod tests {
             memory_usage: 1,
             unscraped: false,
             lag_ms: 10_000,
+            periods_per_second: 10.0,
             request_rate: 0,
             children_lack_memory: false,
             thrashes: false,

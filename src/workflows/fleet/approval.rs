@@ -57,7 +57,8 @@ async fn assess(Target { session, operation, .. }: &Target<'_>) -> CommandResult
     };
     let workload = session.workload(&target.workload).await?;
     let record = session.record(&workload).await?;
-    let mut loaded = target.recommendation.clone();
+    let requests_only = record.run.as_ref().is_some_and(|run| run.started.policy.requests_only);
+    let mut loaded = target.recommendation.clone().and_then(|loaded| loaded.restricted(requests_only));
     if let Some(loaded) = &mut loaded {
         match fit_to_workload(loaded, session, Fitting::as_for(record.run.as_ref())).await {
             // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.

@@ -2,7 +2,7 @@
 
 use super::control::ControlRequest;
 use super::execute::{BackgroundTask, execute_with_view};
-use super::takeover::confirm_takeover;
+use super::takeover::{Reply, confirm_takeover};
 use super::{Operation, Preflight, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
@@ -26,7 +26,7 @@ impl Target<'_> {
         background: Option<BackgroundTask<'_>>,
         confirmed: Option<&PlannedChecks>,
     ) -> CommandResult<WorkloadOutcome> {
-        let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed)).await? else {
+        let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed, None)).await? else {
             return Ok(WorkloadOutcome::new(Outcome::NothingToDo, "not confirmed"));
         };
 
@@ -39,7 +39,7 @@ impl Target<'_> {
         let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
         while ended.outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
-            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None)).await? else { break };
+            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None, None)).await? else { break };
             ended = next;
         }
         Ok(ended)
@@ -51,10 +51,12 @@ impl Target<'_> {
     }
 
     /// Executes the target if both stages allow it. Returns `None` if the user declined, and after a dry run.
+    /// `seen` has the warnings of a prompt at which the user has chosen `--verify`.
     async fn preflight_and_confirm(
         &self,
         background: Option<BackgroundTask<'_>>,
         confirmed: Option<&PlannedChecks>,
+        seen: Option<&[String]>,
     ) -> CommandResult<Option<WorkloadOutcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
@@ -89,10 +91,29 @@ impl Target<'_> {
         if consent.yes || confirmed.is_some() {
             session.warn(&prepared.warnings);
         }
+
+        // The user decides again if the offered analysis is impossible, or if its preflight has found more.
+        let is_as_offered = prepared.metrics.is_some()
+            && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.contains(warning)));
+        let is_confirmed = confirmed.is_some() || is_as_offered;
+
         let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
-        match confirm_takeover(session, &prepared.request.workload, prompt, consent, confirmed.is_some()).await? {
-            ConsentDecision::No => Ok(None),
-            consent => Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?))),
+        match confirm_takeover(session, &prepared.request.workload, prompt, consent, is_confirmed).await? {
+            Reply::Verify => {
+                let Some(verified) = self.verified() else { return Ok(None) };
+                Box::pin(verified.preflight_and_confirm(background, None, Some(&prepared.warnings))).await
+            }
+            Reply::Decided(ConsentDecision::No) => Ok(None),
+            Reply::Decided(consent) => {
+                Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?)))
+            }
         }
+    }
+
+    fn verified(&self) -> Option<Self> {
+        let Operation::Rollout(args, spec) = &self.operation else { return None };
+        let mut spec = spec.clone();
+        spec.policy.verify = true;
+        Some(Self::rollout(self.session, args, *spec))
     }
 }

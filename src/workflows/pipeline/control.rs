@@ -40,7 +40,8 @@ pub(crate) struct ControlTarget {
 impl ControlTarget {
     /// Whether the run is that of the file, if a file has selected the workload.
     async fn has_values_of(&self, run: &Run, session: &Session) -> bool {
-        let Some(mut loaded) = self.recommendation.clone() else { return true };
+        let Some(loaded) = self.recommendation.clone() else { return true };
+        let Some(mut loaded) = loaded.restricted(run.started.policy.requests_only) else { return false };
         if loaded.recommender_options.is_none() {
             return *loaded.recommendation.containers() == run.started.target;
         }

@@ -11,6 +11,7 @@ pub(crate) mod execute;
 pub(crate) mod recheck;
 pub(crate) mod rollout;
 mod takeover;
+mod verify_offer;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

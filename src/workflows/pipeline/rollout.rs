@@ -3,10 +3,11 @@
 use tokio::time::Instant;
 
 use super::credentials::CredentialGuard;
-use super::{Preflight, Prepared, Warn};
+use super::{Preflight, Prepared, Warn, verify_offer};
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
+use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::inform;
 use crate::core::model::suggestion::command;
 use crate::core::preflight::start_decision::StartDecision;
@@ -91,8 +92,24 @@ pub(crate) async fn preflight(
             run.started.run
         )]);
     }
-    let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
-    let start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let mut prompt = prompt(session, spec, &report);
+    let mut warnings = report.prompt_warnings(spec);
+    let mut start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+
+    if !args.fleet.is_set()
+        && let Some(prometheus) = Box::pin(verify_offer::unused_prometheus(session, spec, &report)).await
+    {
+        // The next step after the run depends on it.
+        if !start.policy.analysis.prometheus.is_configured() {
+            start.policy.analysis.prometheus = prometheus;
+        }
+        if !args.yes && can_prompt() {
+            prompt = verify_offer::add_to(prompt, spec, &report);
+            let replaced = report.warnings_about_checks(spec);
+            warnings.retain(|warning| !replaced.contains(warning));
+        }
+    }
+
     let request = RunRequest {
         workload: report.workload,
         read_at,

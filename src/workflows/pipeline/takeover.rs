@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::cli::session::Session;
-use crate::cli::ui::confirm::confirm_interruptibly;
+use crate::cli::ui::confirm::{PromptAnswer, ask_interruptibly};
 use crate::clock::Clock as _;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
@@ -11,6 +11,12 @@ use crate::core::record::lease::{LeaseView, format_holder};
 use crate::error::CommandResult;
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
+
+pub(crate) enum Reply {
+    Decided(ConsentDecision),
+    /// The run is to be planned again with `--verify`.
+    Verify,
+}
 
 /// Prompts for confirmation, naming the workload's lease holder if there is one. If a plan `is_confirmed`, prompts only for
 /// a takeover.
@@ -20,13 +26,19 @@ pub(crate) async fn confirm_takeover(
     prompt: Prompt,
     consent: ConsentFlags,
     is_confirmed: bool,
-) -> CommandResult<ConsentDecision> {
+) -> CommandResult<Reply> {
     let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
     let prompt = prompt.warnings(lease.as_ref().and_then(|lease| describe_holder(lease, session.clock.now())));
     let prompt = prompt.with_flags(&session.connection_flags);
     let is_free = lease.as_ref().is_none_or(|lease| lease.holder.is_none());
-    let answer = consent.yes || (is_confirmed && is_free) || confirm_interruptibly(prompt).await?;
-    Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
+    let is_given = consent.yes || (is_confirmed && is_free);
+    let answer = if is_given { PromptAnswer::Yes } else { ask_interruptibly(prompt).await? };
+    if answer == PromptAnswer::Verify {
+        return Ok(Reply::Verify);
+    }
+
+    let holder = lease.as_ref().and_then(|lease| lease.holder.as_deref());
+    Ok(Reply::Decided(consent.resolve(answer == PromptAnswer::Yes, holder)))
 }
 
 /// Describes the lease holder, if any.

@@ -100,7 +100,7 @@ async fn states_at(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -
     // Every pod is a canary, so the control group is empty.
     let expected = ExpectedPods::new(&workload(cluster), &targeted, &canaries, &[].into(), &views);
     let lag = Duration::from_secs(3);
-    let window = Window { end, lookback: LOOKBACK, interval: Duration::from_secs(1), lag };
+    let window = Window { end, lookback: LOOKBACK, interval: Duration::from_secs(1), lag, is_preview: false };
     let result = prometheus.query_all(&throttling_queries(cluster), end).await.expect("an answer");
     let samples = read_samples(&*throttling(), &expected, &result, &window);
     samples.into_iter().map(|sample| (sample.name.to_string(), sample.state)).collect()

@@ -114,6 +114,25 @@ fn print_counts(cases: &[Case<'_>], results: &[Replayed]) {
     }
 }
 
+/// The time from the resize to the end of the rollback, for harmful lower limits. A percentile is the nearest rank.
+fn print_times(cases: &[Case<'_>], results: &[Replayed]) {
+    let mut rows = BTreeMap::<_, Vec<u64>>::new();
+    for (case, result) in cases.iter().zip(results) {
+        if case.truth == Truth::Harmful && case.replay.values.contains("limits.") && result.ending == Ending::Stopped {
+            rows.entry((case.set(), case.group())).or_default().push(result.took.as_secs());
+        }
+    }
+
+    println!("\nHarmful lower limits, in seconds from the resize to the stop:");
+    println!("SET        GROUP    RUNS  MEDIAN   P90");
+    for ((set, group), mut seconds) in rows {
+        seconds.sort_unstable();
+        let runs = seconds.len();
+        let [median, p90] = [50, 90].map(|percent| seconds[(runs * percent).div_ceil(100) - 1]);
+        println!("{set:<10} {group:<8} {runs:>4} {median:>7} {p90:>5}");
+    }
+}
+
 #[test]
 #[ignore = "takes a minute of every core, and needs the recordings in the repository"]
 fn the_recorded_changes_end_as_expected() {
@@ -122,6 +141,7 @@ fn the_recorded_changes_end_as_expected() {
     let cases = recordings.iter().flat_map(|recording| cases(recording, &harm_to_new_pods)).collect::<Vec<_>>();
     let results = on_all_cores(&cases, |case| paused_runtime().block_on(Box::pin(case.replay.run())));
     print_counts(&cases, &results);
+    print_times(&cases, &results);
 
     let is_listed =
         |(case, result): &(&Case<'_>, &Replayed)| case.truth != Truth::NoChange || result.ending != Ending::Passed;

@@ -98,14 +98,15 @@ fn throttled_share(
     let (period_count, throttled_count) = (periods.summary.rounded_increase(), throttled.summary.rounded_increase());
     // The state for counters that did not advance for most of the window.
     let stale = SampleState::Stale { seconds: window.lookback.as_secs() };
-    if period_count < MIN_PERIODS {
+    let min_periods = if window.is_preview { MIN_PERIODS / 10 } else { MIN_PERIODS };
+    if period_count < min_periods {
         return Err(match (throttled_count, period_count, millicores) {
             (0, 0, Some(millicores)) if millicores > MAX_IDLE_MILLICORES => stale,
             (0, ..) => SampleState::Idle,
             _ => SampleState::TooFewPeriods { periods: period_count },
         });
     }
-    if periods.summary.refreshes < MIN_REFRESHES {
+    if periods.summary.refreshes < MIN_REFRESHES && !window.is_preview {
         return Err(stale);
     }
     let value = SampleValue::ratio(throttled_count, period_count, periods.summary.samples)

@@ -3,6 +3,7 @@
 pub(super) mod baseline;
 pub mod decimal;
 pub mod expected;
+pub mod figure;
 pub mod gate;
 pub mod sample;
 pub(crate) mod unit;
@@ -26,6 +27,7 @@ use super::policy::AnalysisPolicy;
 use super::series::QueryResult;
 use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
 use crate::core::analysis::caveat::Remark;
+use crate::core::analysis::evaluator::WindowKind;
 use crate::core::analysis::verdict::blame;
 use crate::core::analysis::verdict::compare::{Comparison, ComparisonSamples, Fails, Harm};
 use crate::core::analysis::verdict::early;
@@ -159,7 +161,7 @@ impl Measurement {
         self.pods.iter().filter_map(|pod| Some(pod.oom_kills.as_ref()?.container.clone())).collect()
     }
 
-    /// Judges the query results. Of an early check's measurement, only `severe` counts.
+    /// Judges the query results. Only the verdict of a full window can pass a step.
     pub fn new(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
@@ -169,11 +171,18 @@ impl Measurement {
         server: &ServerTiming,
     ) -> Self {
         let rules = evaluator.rules();
-        let lookback = if query_set.is_early { early::lookback(policy, server) } else { policy.lookback };
-        let window = Window { end: query_set.at, lookback, interval: server.interval, lag: policy.collection_lag };
+        let lookback = early::length(query_set.window, policy, server);
+        let is_preview = matches!(query_set.window, WindowKind::Preview(_));
+        let window =
+            Window { end: query_set.at, lookback, interval: server.interval, lag: policy.collection_lag, is_preview };
         let mut current = read_samples(evaluator, expected, results.current, &window);
         let baseline = results.baseline.map_or_else(Baseline::default, |(end, result)| {
-            Baseline::read(evaluator, expected, result, &Window { end, lookback: policy.lookback, ..window })
+            Baseline::read(
+                evaluator,
+                expected,
+                result,
+                &Window { end, lookback: policy.lookback, is_preview: false, ..window },
+            )
         });
         evaluator.relate(expected, &mut current, &baseline.samples);
         baseline.exclude_pods_without_traffic(&rules, &mut current);
@@ -192,8 +201,10 @@ impl Measurement {
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
         let mut comparison = Comparison::for_harm(Harm::Severe, &comparison_rules, samples);
         // A full window does not show whether the harm has ended, so the early check decides on it.
-        let may_have_ended = !query_set.is_early && blame::tolerated_outage(policy, &evaluator.name()).is_some();
+        let may_have_ended =
+            query_set.window == WindowKind::Full && blame::tolerated_outage(policy, &evaluator.name()).is_some();
         let severe = evaluator.has_early_check()
+            && !is_preview
             && !may_have_ended
             && judge(rule, &comparison, samples, is_partial) == Verdict::Fail;
         if !severe {

@@ -1,13 +1,19 @@
 //! The unit of an evaluator's values, for display.
 
-use crate::core::analysis::evaluators::http_requests;
+use crate::core::analysis::evaluators::{
+    cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
+};
 use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::sample::SampleState;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
+    /// Of a custom query.
     Number,
+    Count,
     Milliseconds,
+    /// A ratio, shown in whole percent unless it is small.
+    Share,
     /// A small ratio, shown in percent.
     Percent,
 }
@@ -17,6 +23,12 @@ impl Unit {
         match evaluator {
             http_requests::LATENCY => Self::Milliseconds,
             http_requests::ERRORS => Self::Percent,
+            cpu_throttling::NAME
+            | cpu_pressure::NAME
+            | cpu_starvation::NAME
+            | memory_headroom::NAME
+            | memory_pressure::NAME => Self::Share,
+            restarts::NAME => Self::Count,
             _ => Self::Number,
         }
     }
@@ -29,6 +41,9 @@ impl Unit {
                 format!("{value:.1}ms")
             }
             Self::Milliseconds => format!("{value:.0}ms"),
+            Self::Count => format!("{value:.1}").trim_end_matches(".0").to_owned(),
+            Self::Share if value >= Decimal::percent(10) => format!("{:.0}%", value.times(Decimal::from_integer(100))),
+            Self::Share => Self::Percent.format(value).replace(".0%", "%"),
             Self::Percent => format!("{:.1}%", value.times(Decimal::from_integer(100))),
         }
     }

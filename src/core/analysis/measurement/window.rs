@@ -40,6 +40,8 @@ pub struct Window {
     pub interval: Duration,
     /// The collection lag.
     pub lag: Duration,
+    /// Its values decide nothing, so two samples are enough.
+    pub is_preview: bool,
 }
 
 impl Window {
@@ -67,7 +69,9 @@ impl Window {
 
     /// Checks that the points cover the window.
     pub(crate) fn check_coverage(&self, summary: &SeriesSummary) -> Result<(), SampleState> {
-        if summary.samples < MIN_SAMPLES || summary.span_ms() < self.min_span_ms() {
+        let is_covered = summary.samples >= MIN_SAMPLES && summary.span_ms() >= self.min_span_ms();
+        let is_enough = is_covered || (self.is_preview && summary.samples >= 2);
+        if !is_enough {
             return Err(SampleState::TooFewSamples { samples: summary.samples });
         }
         Ok(())
@@ -227,6 +231,7 @@ mod tests {
     #[test]
     fn limits_derive_from_lookback_interval_and_lag() {
         let window = Window {
+            is_preview: false,
             end: Timestamp::from_second(1_000).unwrap(),
             lookback: Duration::from_mins(5),
             interval: Duration::from_secs(15),

@@ -22,6 +22,7 @@ use self::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
 use super::evaluator::{BaselineAt, Evaluator, QuerySet};
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
+use crate::core::analysis::evaluator::WindowKind;
 use crate::core::analysis::measurement::gate::{ServerTiming, SettleGate, settle_time};
 use crate::core::analysis::series::selector::SeriesSelector;
 use crate::core::analysis::verdict::blame;
@@ -348,7 +349,8 @@ pub fn build_queries(
     let mut out = Vec::new();
     for evaluator in indices.iter().filter_map(|index| evaluators.get(*index)) {
         let queries = evaluator.queries(selector);
-        let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false, is_early: false };
+        let query_set =
+            QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false, window: WindowKind::Full };
         if let Some(baseline_at) = baseline_at.of(&**evaluator).filter(|_| !query_set.queries.is_empty()) {
             out.push(QuerySet { at: baseline_at, is_baseline: true, ..query_set.clone() });
         }

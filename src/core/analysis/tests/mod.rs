@@ -21,6 +21,7 @@ use super::measurement::{EvaluatorResults, Measurement};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use super::verdict::{AggregationRule, Verdict, judge};
+use crate::core::analysis::evaluator::WindowKind;
 use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::expected::{
     AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods,
@@ -58,6 +59,7 @@ fn throttling() -> Box<dyn Evaluator> {
 /// A 300 s window with a 15 s scrape interval and a 30 s collection lag.
 fn window() -> Window {
     Window {
+        is_preview: false,
         end: at(END),
         lookback: Duration::from_mins(5),
         interval: Duration::from_secs(15),
@@ -131,8 +133,13 @@ fn measure(
     baseline: Option<&QueryResult>,
 ) -> Measurement {
     let evaluator = evaluators(policy).remove(0);
-    let query_set =
-        QuerySet { evaluator: evaluator.name(), at: at(END), queries: Vec::new(), is_baseline: false, is_early: false };
+    let query_set = QuerySet {
+        evaluator: evaluator.name(),
+        at: at(END),
+        queries: Vec::new(),
+        is_baseline: false,
+        window: WindowKind::Full,
+    };
     let results = EvaluatorResults { current, baseline: baseline.map(|baseline| (at(END), baseline)) };
     let server = ServerTiming { interval: window().interval, ..ServerTiming::default() };
     Measurement::new(policy, &*evaluator, &query_set, expected, results, &server)

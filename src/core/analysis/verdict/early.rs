@@ -1,5 +1,5 @@
-//! The early check: while a step waits, a short window is examined for severe harm. It can fail a step, but never pass
-//! one.
+//! The early check: while a step waits, a short window is examined for severe harm, and for the harm that
+//! `clear_harm` describes. It can fail a step, but never pass one.
 //!
 //! The window has its own settle gate. With a 30 s scrape, that is 2 minutes of data, 3 minutes after the resize. For a
 //! container that started during the run, that time counts from when it became ready. The next step waits for the
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet};
+use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, WindowKind};
 use crate::core::analysis::measurement::gate::{self, ServerTiming};
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::analysis::series::selector::SeriesSelector;
@@ -32,6 +32,14 @@ pub(crate) fn lookback(policy: &AnalysisPolicy, server: &ServerTiming) -> Durati
     scrapes.max(policy.collection_lag.saturating_mul(2)).max(MIN_LOOKBACK).min(policy.lookback)
 }
 
+pub(crate) fn length(kind: WindowKind, policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
+    match kind {
+        WindowKind::Full => policy.lookback,
+        WindowKind::Early => lookback(policy, server),
+        WindowKind::Preview(length) => length,
+    }
+}
+
 /// How long a pod must have been at target, so that the short window has no data from before its resize.
 pub(crate) fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
     gate::settle_time(policy, server).saturating_sub(policy.lookback).saturating_add(lookback(policy, server))
@@ -42,12 +50,19 @@ pub(crate) fn period(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration
     (lookback(policy, server) / 3).max(server.interval)
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct ShortWindow {
+    pub kind: WindowKind,
+    pub end: Timestamp,
+    pub lookback: Duration,
+}
+
 /// The queries of one check. `selector` has the full lookback, which the baseline keeps, so that it includes the pod's
 /// usual bursts.
 pub(crate) fn build_queries(
     evaluators: &[Box<dyn Evaluator>],
     selector: &SeriesSelector<'_>,
-    (end, lookback): (Timestamp, Duration),
+    ShortWindow { kind, end, lookback }: ShortWindow,
     baseline_at: BaselineAt,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
@@ -57,7 +72,7 @@ pub(crate) fn build_queries(
             at,
             queries: evaluator.queries(selector),
             is_baseline,
-            is_early: true,
+            window: kind,
         };
         out.extend(baseline_at.of(&**evaluator).map(|at| query_set(at, selector, true)));
         out.push(query_set(end, &SeriesSelector { lookback, ..*selector }, false));

@@ -5,6 +5,7 @@
 //! applies to no pod is skipped with a warning.
 
 pub(crate) mod blame;
+pub(crate) mod clear_harm;
 pub(crate) mod compare;
 pub(crate) mod early;
 pub(crate) mod message;

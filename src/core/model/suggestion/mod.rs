@@ -74,6 +74,8 @@ pub(crate) enum Purpose {
     FinishUndo,
     /// A `status` that checks whether lowered values have held up.
     FollowUp,
+    /// The same `status`, before values are kept that had no analysis.
+    Measure,
     /// A `rollout` that also adopts its values.
     Adopt,
     /// A `rollout` of values that the pods already have.
@@ -270,6 +272,10 @@ impl Suggestion {
 
     pub(crate) const fn deploys(&self) -> bool {
         self.deploys_with.is_some()
+    }
+
+    pub(crate) fn measures(&self) -> bool {
+        self.purpose == Purpose::Measure
     }
 
     pub(crate) fn is_follow_up(&self) -> bool {

@@ -15,7 +15,7 @@ use super::heap_check::HeapCheck;
 use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
 use super::{Heap, MaxHeap};
-use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::eligibility::Eligible;
@@ -72,7 +72,12 @@ pub(crate) fn detect_heaps(
     let mut checks = Vec::new();
     for (container, new_limit) in group.containers(manifest) {
         let name = text(&container["name"]);
-        let restarts = group.eligible.restarts.iter().any(|restarted| restarted == name);
+        let is_down = group
+            .pod
+            .containers
+            .get(name)
+            .is_some_and(|view| view.restart_count > 0 && !matches!(view.state, ContainerState::Running { .. }));
+        let restarts = is_down || group.eligible.restarts.iter().any(|restarted| restarted == name);
         // A restarted runtime reads the new limit.
         let start_limit =
             if restarts { Some(new_limit) } else { limit_at_start(group.pod, manifest, container, workload, runs) };

@@ -135,7 +135,11 @@ impl HeapCheck {
         let heap_stays = is_raised_above_heap && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let runtime = self.heap.runtime.filter(|_| heap_stays)?;
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
-        Some(format!("{runtime} will not use the higher limit: {resource} stays at {size} ({})", self.setting_label()))
+        let until = if matches!(self.heap.max, MaxHeap::OfLimit(_)) { " until its next start" } else { "" };
+        Some(format!(
+            "{runtime} will not use the higher limit{until}: {resource} stays at {size} ({})",
+            self.setting_label()
+        ))
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.

@@ -95,8 +95,7 @@ impl RunStarted {
 
     /// Whether the run has failed because a pod's node was full, and the template lacked its values.
     pub(crate) fn lacked_room(&self, outcome: &RunOutcome) -> bool {
-        let was_full =
-            outcome.cause().is_some_and(|cause| cause.is_insufficient_capacity() && !cause.is_static_policy());
+        let was_full = outcome.cause().is_some_and(Cause::is_insufficient_capacity);
         was_full && !self.is_from_git() && !self.template.gives_all(&self.target)
     }
 

@@ -27,6 +27,7 @@
 //! | `metricSet` | | the metrics have cAdvisor's names |
 //! | `needsSignature` | | `resume` does not ask for `--prometheus-sigv4` |
 //! | `overruled` | | a reviewer's value may be lowered again |
+//! | `requestsOnly` | 0.10.0 | `-f` selects a run only if it has the limits of the file too |
 //! | `resizedByHand` | 0.10.0 | every validated decrease counts as compared with the template |
 //! | `toRun` | 0.10.0 | an undo takes back only the amounts of its target |
 //!
@@ -60,6 +61,8 @@ struct Settings {
     allow_unhealthy: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     verify: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    requests_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verify_startup: Option<StartupMode>,
     /// The run got its Prometheus token from a command, which is never stored.
@@ -84,6 +87,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let needs_signature = prometheus.sigv4.is_some();
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
     let verify = std::mem::take(&mut policy.verify);
+    let requests_only = std::mem::take(&mut policy.requests_only);
     let verify_startup = policy.verify_startup.take();
     let explicit = std::mem::take(&mut policy.analysis.explicit);
     let chosen = std::mem::take(&mut policy.analysis.chosen);
@@ -94,6 +98,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         metric_set,
         allow_unhealthy,
         verify,
+        requests_only,
         verify_startup,
         needs_token_command,
         needs_signature,
@@ -111,6 +116,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         metric_set,
         allow_unhealthy,
         verify,
+        requests_only,
         verify_startup,
         needs_token_command,
         needs_signature,
@@ -118,6 +124,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         chosen,
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
+    policy.requests_only = requests_only;
     policy.analysis.explicit = explicit;
     policy.analysis.chosen = chosen;
     (policy.verify, policy.verify_startup) = (verify, verify_startup);

@@ -148,10 +148,11 @@ impl Cause {
         Self::Inconclusive { evaluator: HEALTH_CHECK.to_owned(), message, cause_unknown: true }
     }
 
-    /// Whether the pod has exclusive CPUs or memory (static CPU or memory manager policy), which rules out in-place
-    /// resize.
-    pub(crate) fn is_static_policy(&self) -> bool {
-        matches!(self, Self::Infeasible { message, .. } if message.contains("Manager policy \"static\""))
+    /// Whether the kubelet resizes no such pod, whatever the amount: it has swap, or exclusive CPUs or memory under a
+    /// static manager policy.
+    pub(crate) fn needs_new_pods(&self) -> bool {
+        let Self::Infeasible { message, .. } = self else { return false };
+        message.contains("Manager policy \"static\"") || message.contains("containers with swap")
     }
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
@@ -181,11 +182,15 @@ impl Cause {
     }
 
     /// Whether the cause is insufficient node capacity.
-    pub(crate) const fn is_insufficient_capacity(&self) -> bool {
-        matches!(
-            self,
-            Self::Infeasible { .. } | Self::DeferredTooLong { .. } | Self::NotReplaced { .. } | Self::Preempted { .. }
-        )
+    pub(crate) fn is_insufficient_capacity(&self) -> bool {
+        !self.needs_new_pods()
+            && matches!(
+                self,
+                Self::Infeasible { .. }
+                    | Self::DeferredTooLong { .. }
+                    | Self::NotReplaced { .. }
+                    | Self::Preempted { .. }
+            )
     }
 
     /// The pod that caused the failure, if it was a single one.

@@ -114,6 +114,9 @@ pub struct Policy {
     pub allow_preemption: bool,
     /// Skip pods of older templates.
     pub only_current: bool,
+    /// The limits of the source were left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requests_only: bool,
     /// Require this much usage history, all of it below the new memory limits.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "duration_text::option")]
     pub require_history: Option<Duration>,
@@ -156,6 +159,7 @@ impl Default for Policy {
             allow_one_way: false,
             allow_preemption: false,
             only_current: false,
+            requests_only: false,
             require_history: None,
             persist: Persist::None,
             persist_warn: false,
@@ -229,6 +233,8 @@ pub struct PolicyPatch {
     pub allow_one_way: Option<bool>,
     pub allow_preemption: Option<bool>,
     pub only_current: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests_only: Option<bool>,
     #[serde(with = "duration_text::option")]
     pub require_history: Option<Duration>,
     pub persist: Option<Persist>,
@@ -256,6 +262,7 @@ impl PolicyPatch {
             allow_one_way: self.allow_one_way.unwrap_or(policy.allow_one_way),
             allow_preemption: self.allow_preemption.unwrap_or(policy.allow_preemption),
             only_current: self.only_current.unwrap_or(policy.only_current),
+            requests_only: self.requests_only.unwrap_or(policy.requests_only),
             require_history: self.require_history.or(policy.require_history),
             persist: self.persist.unwrap_or(policy.persist),
             persist_warn: self.persist_warn.unwrap_or(policy.persist_warn),

@@ -137,7 +137,8 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
         WorkloadKind::ReplicaSet | WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => return None,
     };
     let name = snapshot.workload["spec"][field]["type"].as_str().filter(|name| !supported.contains(name))?;
-    Some(format!("has {field} {name}, but adopt supports only {}", supported.join(" and ")))
+    let effect = if name == "Recreate" { ", so all its pods stop together when the template changes" } else { "" };
+    Some(format!("has {field} {name}{effect}; adopt supports only {}", supported.join(" and ")))
 }
 
 /// Refuses a partitioned StatefulSet whose `currentRevision` cannot advance. Ordinals below the partition are created

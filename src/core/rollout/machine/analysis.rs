@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, evaluators};
+use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, WindowKind, evaluators};
 use crate::core::analysis::measurement::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::measurement::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
@@ -133,8 +133,9 @@ fn apply_results(
     let Some(measured) = &observation.measured else { return };
     let mut progress = current_progress(rollout, observation.now);
     let Some(queried_at) = progress.in_flight else { return };
-    let is_of_round =
-        |query_set: &QuerySet| !query_set.is_early && (query_set.is_baseline || query_set.at == queried_at);
+    let is_of_round = |query_set: &QuerySet| {
+        query_set.window == WindowKind::Full && (query_set.is_baseline || query_set.at == queried_at)
+    };
     let measured = measured.iter().filter(|completed| is_of_round(&completed.query_set)).collect::<Vec<_>>();
     if measured.iter().all(|completed| completed.query_set.is_baseline) {
         return;
@@ -242,13 +243,7 @@ fn next_action(
     observation: &Observation<'_>,
 ) -> state::AnalysisAction {
     let server = server_timing(&rollout.run);
-    let targeted = target_containers(&rollout.run);
-    let pods = selected_pods(rollout).filter_map(|(uid, pod)| {
-        let view = observation.pods.get(uid)?;
-        let at_target = at_target_since(rollout, uid, pod, observation);
-        Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
-    });
-    let gate = SettleGate::new(pods, gate::settle_time(policy, &server));
+    let gate = settle_gate(rollout, observation);
     let now = server.data_time(observation.now);
     let action = state.next(policy, evaluators, &server, &gate, now);
     // Harm that has just begun is too short to fail the full window.
@@ -260,6 +255,16 @@ fn next_action(
         return state::AnalysisAction::Wait { until: Some(suspicion.expires), why };
     }
     action
+}
+
+pub(super) fn settle_gate(rollout: &Rollout, observation: &Observation<'_>) -> SettleGate {
+    let targeted = target_containers(&rollout.run);
+    let pods = selected_pods(rollout).filter_map(|(uid, pod)| {
+        let view = observation.pods.get(uid)?;
+        let at_target = at_target_since(rollout, uid, pod, observation);
+        Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
+    });
+    SettleGate::new(pods, gate::settle_time(&rollout.run.started.policy.analysis, &server_timing(&rollout.run)))
 }
 
 /// The run's selected pods that still exist, and whose nodes are ready.

@@ -10,14 +10,15 @@ use super::analysis::{
     at_target_since, baseline_at, expected_pods, measurements_from, selected_pods, server_timing, target_containers,
 };
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::evaluator::evaluators;
+use crate::core::analysis::evaluator::{WindowKind, evaluators};
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::measurement::gate;
 use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::verdict::blame::{self, UNKNOWN_CAUSE};
+use crate::core::analysis::verdict::clear_harm::Confirmed;
 use crate::core::analysis::verdict::early;
 use crate::core::analysis::verdict::message::failure_message;
-use crate::core::base::time::after;
+use crate::core::base::time::{after, elapsed};
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::record::journal::{Entry, PodDisposition, Stage};
 use crate::core::record::run::cause::Cause;
@@ -56,7 +57,7 @@ impl Rollout {
     }
 
     /// The step whose pods are waiting for their analysis, if any.
-    fn early_check_step(&self) -> Option<usize> {
+    pub(super) fn early_check_step(&self) -> Option<usize> {
         let (Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. }) = self.run.stage
         else {
             return None;
@@ -91,7 +92,7 @@ impl Rollout {
 
     /// Notes that the early check has returned, even if its step is over.
     pub(super) fn receive_early_check(&mut self, observation: &Observation<'_>) {
-        if observation.measured.iter().flatten().any(|completed| completed.query_set.is_early) {
+        if observation.measured.iter().flatten().any(|completed| completed.query_set.window != WindowKind::Full) {
             self.is_checking_early = false;
         }
     }
@@ -109,37 +110,79 @@ impl Rollout {
             return;
         }
         let end = server.data_time(observation.now);
-        let is_of_step = |uid: &PodUid| {
-            self.run.pods.get(uid).is_some_and(|pod| pod.disposition == PodDisposition::Selected { step })
-        };
-        if !self.early_check_pods(end, observation).into_iter().any(is_of_step) {
-            return;
-        }
-        self.early_checked_at = Some(observation.connected_now);
-        // A full measurement also finds severe harm.
-        if out.queries.is_none() {
-            let scope = SelectorScope::Workload(&self.workload);
-            let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
-            let window = (end, early::lookback(policy, &server));
-            let queries = early::build_queries(&evaluators(policy), &selector, window, baseline_at(&self.run));
-            out.queries = Some(queries).filter(|queries| !queries.is_empty());
-            self.is_checking_early = out.queries.is_some();
+        if self.can_check_early(step, end, observation) {
+            self.early_checked_at = Some(observation.connected_now);
+            self.query_short_window(WindowKind::Early, end, out);
         }
     }
 
-    /// Records the measurement and returns the cause of the failure, if the results of an early check show severe harm.
+    pub(super) fn can_check_early(&self, step: usize, end: Timestamp, observation: &Observation<'_>) -> bool {
+        let mut pods = self.early_check_pods(end, observation).into_iter().filter_map(|uid| self.run.pods.get(uid));
+        pods.any(|pod| pod.disposition == PodDisposition::Selected { step })
+    }
+
+    pub(super) fn query_short_window(&mut self, kind: WindowKind, end: Timestamp, out: &mut PendingOutput) {
+        // A full measurement also finds severe harm.
+        if out.queries.is_some() {
+            return;
+        }
+
+        let policy = &self.run.started.policy.analysis;
+        let scope = SelectorScope::Workload(&self.workload);
+        let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
+        let window = early::ShortWindow { kind, end, lookback: early::length(kind, policy, &server_timing(&self.run)) };
+        let queries = early::build_queries(&evaluators(policy), &selector, window, baseline_at(&self.run));
+        out.queries = Some(queries).filter(|queries| !queries.is_empty());
+        self.is_checking_early = out.queries.is_some();
+    }
+
+    /// Records the measurement and returns the cause of the failure, if the results of an early check show enough harm.
     pub(super) fn early_failure(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<Cause> {
         let (step, measured) = (self.early_check_step()?, observation.measured.as_ref()?);
-        let early = || measured.iter().filter(|completed| completed.query_set.is_early);
+        let early = || measured.iter().filter(|completed| completed.query_set.window != WindowKind::Full);
         let end = early()
             .filter(|completed| !completed.query_set.is_baseline)
             .map(|completed| completed.query_set.at)
             .max()?;
         let round = early().filter(|completed| completed.query_set.is_baseline || completed.query_set.at == end);
+        let is_preview = round.clone().any(|completed| completed.query_set.window != WindowKind::Early);
         let settled = self.early_check_pods(end, observation);
-        let expected = expected_pods(self, observation).with_settled_canaries(|uid| settled.contains(uid));
+        let expected =
+            expected_pods(self, observation).with_settled_canaries(|uid| is_preview || settled.contains(uid));
         let evaluators = evaluators(&self.run.started.policy.analysis);
         let measurements = measurements_from(&self.run, &round.collect::<Vec<_>>(), &evaluators, &expected);
+
+        self.show_figures(step, &measurements, observation, out);
+        if is_preview {
+            return None;
+        }
+
+        let confirmed = self.clear_harm.observe(&self.run.started.policy.analysis, &measurements);
+        self.severe_failure(step, measurements, end, out).or_else(|| Some(self.clear_failure(step, confirmed?, out)))
+    }
+
+    fn clear_failure(&mut self, step: usize, Confirmed { first, last }: Confirmed, out: &mut PendingOutput) -> Cause {
+        let lasted = elapsed(first.at, last.at) + last.lookback;
+        let cause = Cause::Analysis {
+            evaluator: last.evaluator.clone(),
+            message: format!("{}; for {}s without a break", failure_message(&last), lasted.as_secs()),
+            query: last.query.clone(),
+            seen: vec![first.at, last.at],
+            oom_containers: BTreeSet::new(),
+        };
+
+        self.record_measurement(step, first, out);
+        self.record_measurement(step, last, out);
+        cause
+    }
+
+    fn severe_failure(
+        &mut self,
+        step: usize,
+        measurements: Vec<Measurement>,
+        end: Timestamp,
+        out: &mut PendingOutput,
+    ) -> Option<Cause> {
         let policy = self.run.started.policy.analysis.clone();
         let has_shortage = measurements.iter().any(|measurement| blame::shows_shortage(&policy, measurement));
         // A check without data neither confirms a suspicion nor clears it.
@@ -164,8 +207,12 @@ impl Rollout {
             let message = format!("{UNKNOWN_CAUSE}; {message}");
             Cause::Inconclusive { evaluator, message, cause_unknown: true }
         };
+        self.record_measurement(step, measurement, out);
+        Some(cause)
+    }
+
+    fn record_measurement(&mut self, step: usize, measurement: Measurement, out: &mut PendingOutput) {
         self.record(out, Entry::Measured { step, measurements: vec![measurement.for_record()] });
         out.events.push(Event::Measured { step, measurement: Box::new(measurement) });
-        Some(cause)
     }
 }

@@ -14,6 +14,7 @@ mod analysis;
 mod analyzed_steps;
 mod current_wait;
 mod early_check;
+mod figures;
 pub(crate) mod health;
 pub(crate) mod inspection;
 pub(crate) mod persist;

@@ -23,6 +23,7 @@ use super::pods::throttle::PatchThrottle;
 use super::result::result;
 use super::startup::StartupState;
 use crate::core::analysis::evaluator::QuerySet;
+use crate::core::analysis::verdict::clear_harm::ClearHarm;
 use crate::core::base::level::Level;
 use crate::core::base::time::{ConnectedInstant, Deadlines, elapsed};
 use crate::core::model::pod::resize_errors::ResizePatchResult;
@@ -37,6 +38,7 @@ use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
 use crate::core::rollout::effect::{Effect, Resize};
 use crate::core::rollout::event::{Event, PodEvent};
+use crate::core::rollout::machine::figures::FigurePreview;
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::wait_reason::WaitingOn;
 
@@ -64,6 +66,8 @@ pub struct Rollout {
     /// The queries of an early check have not returned yet.
     pub(super) is_checking_early: bool,
     pub(super) suspicion: Option<Suspicion>,
+    pub(super) clear_harm: ClearHarm,
+    pub(super) preview: FigurePreview,
     pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
     /// The earlier runs and the denied revisions.
@@ -203,6 +207,8 @@ impl Rollout {
             early_checked_at: None,
             is_checking_early: false,
             suspicion: None,
+            clear_harm: ClearHarm::default(),
+            preview: FigurePreview::default(),
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: CompactedHistory::default(),

@@ -13,6 +13,7 @@ use super::pods::selection::{self, StepSlots};
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
+use crate::core::analysis::verdict::clear_harm::ClearHarm;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::pod_health::cannot_start;
 use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
@@ -54,6 +55,7 @@ impl Rollout {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }
         self.start_early_check(observation, out);
+        self.start_preview(observation, out);
     }
 
     /// Makes one transition, if one is due.
@@ -223,6 +225,7 @@ impl Rollout {
     }
 
     fn pass_step(&mut self, step: usize, out: &mut PendingOutput) {
+        self.clear_harm = ClearHarm::default();
         self.record(out, Entry::Passed { step });
         let share = selection::share(&self.run, step);
         out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });

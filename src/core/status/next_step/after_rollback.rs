@@ -36,7 +36,7 @@ impl CurrentState<'_> {
         let history = if is_requested { history } else { history.with_purpose(Purpose::Explain) };
 
         let change = self.template_change(run, outcome);
-        let way_around = if cause.is_some_and(Cause::is_static_policy) {
+        let way_around = if cause.is_some_and(Cause::needs_new_pods) {
             // Only new pods can get the values.
             Some(self.command("export").with_flags(&format_set_flags(&started.target)))
         } else if let Some([only]) = change.as_ref().map(|change| &change.commands[..]) {

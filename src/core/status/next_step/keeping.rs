@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::result::follow_up_of;
 use super::{CurrentState, Next, NextStep, Observed};
-use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, contains_values, format_set_flags};
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::suggestion::{Purpose, Suggestion, Verb, merge_branch};
 use crate::core::model::workload::operator_owner::controlling_operator;
@@ -73,11 +74,27 @@ impl CurrentState<'_> {
                     )
                 }
                 None => {
-                    self.resize_before_adoption(run).unwrap_or_else(|| NextStep::Keep(self.keep_commands(run, facts)))
+                    let commands = self.measurement(run).into_iter().chain(self.keep_commands(run, facts));
+                    self.resize_before_adoption(run).unwrap_or_else(|| NextStep::Keep(commands.collect()))
                 }
             },
         };
         Some(step.or(self.rollback(run)))
+    }
+
+    /// For cuts that had no analysis although there is a Prometheus, unless this view has just measured them.
+    fn measurement(&self, run: &Run) -> Option<Suggestion> {
+        let Observed { workload, reports, .. } = self.observed;
+        let policy = &run.started.policy;
+        let cuts = lowered(&run.started.target, &run.distinct_baselines());
+        let is_unchecked = run.is_validated() && !policy.verify && !policy.analysis.is_enabled();
+        let is_measured = reports.is_verified
+            && cuts.settings().all(|cut| {
+                cut.slot.key != ResourceKey::LimitsCpu || reports.throttled.contains_key(&cut.slot.container)
+            });
+
+        let command = follow_up_of(run, &workload.reference).filter(|_| is_unchecked && !is_measured)?;
+        Some(command.with_purpose(Purpose::Measure))
     }
 
     /// A deploy has replaced the validated values. A stale manifest does that by accident.

@@ -2,7 +2,8 @@
 
 use super::{Next, NextStep};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::follow_up;
+use crate::core::model::suggestion::{Suggestion, follow_up};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Run;
 use crate::core::record::standing::{Standing, lowered};
 use crate::core::rollout::run_result::RunResult;
@@ -18,10 +19,17 @@ impl RunResult {
         }
         self.new_pod_values = standing.pod_only.replacements(&self.target);
 
-        let prometheus = &run.started.policy.analysis.prometheus;
-        let is_cut = !lowered(&self.target, &run.distinct_baselines()).is_empty();
-        if prometheus.is_configured() && is_cut && !matches!(next.step, NextStep::Undo(_) | NextStep::Fix(_)) {
-            self.next.push(follow_up().with_flags(&prometheus.as_url_flag().unwrap_or_default()).on(&self.workload));
+        let is_settled = !matches!(next.step, NextStep::Undo(_) | NextStep::Fix(_));
+        if is_settled && !self.next.iter().any(Suggestion::measures) {
+            self.next.extend(follow_up_of(run, &self.workload));
         }
     }
+}
+
+/// `None` unless the run has lowered a value and knows a Prometheus.
+pub(super) fn follow_up_of(run: &Run, workload: &WorkloadRef) -> Option<Suggestion> {
+    let prometheus = &run.started.policy.analysis.prometheus;
+    let is_cut = !lowered(&run.started.target, &run.distinct_baselines()).is_empty();
+    (prometheus.is_configured() && is_cut)
+        .then(|| follow_up().with_flags(&prometheus.as_url_flag().unwrap_or_default()).on(workload))
 }

@@ -115,8 +115,9 @@ impl<S: Store + Sync> Runner<'_, S> {
         if run.is_rolling_back() {
             delete_orphaned_requests();
         }
-        let rollout =
-            Rollout::new(request.workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
+        let rollout = Rollout::new(request.workload.reference.clone(), run, self.server_minor)
+            .with_history(&journal.record)
+            .showing_figures(self.in_flight.is_none());
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
         if let Conclusion::Stopped(reason) = &result.conclusion {

@@ -1,0 +1,50 @@
+//! Harm that needs no full window: a lowered limit holds the canary pods back, while neither the control group nor the
+//! same pods before the run show that. It must last through two short windows that do not overlap.
+//!
+//! CPU pressure after a lower request is left to the full windows, because a busy neighbor on the canary's node causes
+//! it too. A limit acts on its own container alone.
+
+use std::collections::BTreeMap;
+
+use super::Verdict;
+use crate::core::analysis::evaluators::{cpu_throttling, memory_pressure};
+use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::base::time::elapsed;
+
+/// By evaluator, the first of the early checks in a row that have shown clear harm.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClearHarm(BTreeMap<String, Measurement>);
+
+pub(crate) struct Confirmed {
+    pub first: Measurement,
+    pub last: Measurement,
+}
+
+impl ClearHarm {
+    /// Takes the measurements of one early check.
+    pub(crate) fn observe(&mut self, policy: &AnalysisPolicy, check: &[Measurement]) -> Option<Confirmed> {
+        let further_windows = u32::from(policy.looks.max(2) - 1);
+        let mut earlier = std::mem::take(&mut self.0);
+
+        for last in check.iter().filter(|measurement| is_clear(policy, measurement)) {
+            let first = earlier.remove(&last.evaluator).unwrap_or_else(|| last.clone());
+            if elapsed(first.at, last.at) >= last.lookback.saturating_mul(further_windows) {
+                return Some(Confirmed { first, last: last.clone() });
+            }
+            self.0.insert(last.evaluator.clone(), first);
+        }
+        None
+    }
+}
+
+/// `auto` chooses these evaluators only for a lowered limit. One that the user has named keeps its rule.
+fn is_clear(policy: &AnalysisPolicy, measurement: &Measurement) -> bool {
+    let Measurement { evaluator, canary, control, threshold, .. } = measurement;
+    let measures_limit = matches!(evaluator.as_str(), cpu_throttling::NAME | memory_pressure::NAME);
+    let is_sooner = measurement.lookback < policy.lookback;
+    let is_new = control.mean.max(canary.baseline) <= Some(*threshold);
+    let has_failed = !control.is_empty() && measurement.verdict() == Some(&Verdict::Fail);
+
+    measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && has_failed
+}
