@@ -6,6 +6,7 @@ pub(crate) mod managed_fields;
 pub(crate) mod patch;
 pub(crate) mod pod_metrics;
 pub(crate) mod reads;
+mod resize_fields;
 pub(crate) mod scale;
 pub(crate) mod watch;
 pub(crate) mod writes;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::managed_fields::{self, FieldManagerWrite};
 use super::reads::Reply;
-use super::{patch, scale};
+use super::{patch, resize_fields, scale};
 use crate::sandbox::admission;
 use crate::sandbox::admission::policies;
 use crate::sandbox::apiserver::error::{Cause, StatusError};
@@ -397,7 +397,7 @@ fn field_manager_write(state: &SandboxState, req: &ApiRequest) -> FieldManagerWr
     FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.timestamp() }
 }
 
-/// Updates `managedFields`. Field ownership is only tracked for `lifecycle.k8s.io`; other entries list no fields.
+/// Updates `managedFields`. Field ownership is only tracked for `lifecycle.k8s.io` and for resizes.
 fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Value>, object: &mut Value) {
     let write = field_manager_write(state, req);
     if lifecycle::is_lifecycle_kind(req.target.kind) {
@@ -410,6 +410,9 @@ fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Va
     let mut entry = write.entry();
     entry["fieldsV1"] = json!({});
     let mut list = items_of(&object["metadata"]["managedFields"]).to_vec();
+    if let Some(old) = old.filter(|_| entry["subresource"] == "resize") {
+        resize_fields::take_over(old, object, &mut entry, &mut list);
+    }
     list.retain(|e| {
         e["manager"] != entry["manager"]
             || e["operation"] != entry["operation"]
