@@ -47,6 +47,7 @@ use crate::cli::ui::streams::{print, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::workflows::bare_names;
 use crate::workflows::recommendations::offline_source_scope;
 
 /// Resize running pods in place as a canary, then keep the values or roll back
@@ -167,23 +168,23 @@ impl Command {
     }
 
     /// The name and the arguments of a command that selects workloads.
-    const fn selection(&self) -> Option<(&'static str, &SelectionArgs)> {
+    const fn selection(&mut self) -> Option<(&'static str, &mut SelectionArgs)> {
         Some(match self {
-            Self::Rollout(args) => ("rollout", args.selection()),
-            Self::Plan(args) => ("plan", &args.recommendation.source.selection),
-            Self::Job(args) => ("job", &args.recommendation.source.selection),
-            Self::Revision(args) => ("revision", &args.recommendation.source.selection),
-            Self::Export(args) => ("export", &args.source.selection),
-            Self::Resume(args) => ("resume", &args.common.selection),
-            Self::Rollback(args) => ("rollback", &args.common.selection),
-            Self::Abort(args) => ("abort", &args.common.selection),
-            Self::Adopt(args) => ("adopt", &args.selection),
-            Self::Commit(args) => ("commit", &args.selection),
-            Self::Recommend(args) => ("recommend", &args.selection),
-            Self::Status(args) => ("status", &args.selection),
-            Self::History(args) => ("history", &args.selection),
-            Self::Report(args) => ("report", &args.selection),
-            Self::Denied(args) => ("denied", &args.selection),
+            Self::Rollout(args) => ("rollout", &mut args.recommendation.source.selection),
+            Self::Plan(args) => ("plan", &mut args.recommendation.source.selection),
+            Self::Job(args) => ("job", &mut args.recommendation.source.selection),
+            Self::Revision(args) => ("revision", &mut args.recommendation.source.selection),
+            Self::Export(args) => ("export", &mut args.source.selection),
+            Self::Resume(args) => ("resume", &mut args.common.selection),
+            Self::Rollback(args) => ("rollback", &mut args.common.selection),
+            Self::Abort(args) => ("abort", &mut args.common.selection),
+            Self::Adopt(args) => ("adopt", &mut args.selection),
+            Self::Commit(args) => ("commit", &mut args.selection),
+            Self::Recommend(args) => ("recommend", &mut args.selection),
+            Self::Status(args) => ("status", &mut args.selection),
+            Self::History(args) => ("history", &mut args.selection),
+            Self::Report(args) => ("report", &mut args.selection),
+            Self::Denied(args) => ("denied", &mut args.selection),
             _ => return None,
         })
     }
@@ -247,7 +248,7 @@ pub async fn run(words: Vec<OsString>, environment: Arc<dyn Environment>) -> u8 
 async fn parse_and_run(words: Vec<OsString>) -> u8 {
     let cli = match parse(&words) {
         Ok(cli) => cli,
-        Err(error) => return print_usage(&help::suggestions::with_tip(error)),
+        Err(error) => return print_usage(&help::suggestions::with_tip(error, &words)),
     };
     let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
@@ -291,9 +292,14 @@ async fn dispatch_with_pod_hints(cli: Cli, words: &[OsString]) -> CommandResult 
 }
 
 async fn dispatch(cli: Cli) -> CommandResult {
-    let Cli { command, mut kube, output } = cli;
+    let has_contexts = !cli.contexts().is_empty();
+    let Cli { mut command, mut kube, output } = cli;
     if let Some((verb, selection)) = command.selection() {
         selection.validate(verb)?;
+        // A name may mean another kind in each cluster.
+        if !has_contexts {
+            Box::pin(bare_names::resolve(&mut selection.workload, verb, &kube, &output)).await?;
+        }
     }
     kube.is_read_only = command.is_read_only();
     // These have their own output formats.

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::connection_flags::ConnectionFlags;
 use super::rollout::change::key_label;
-use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::followup::{Attention, Basis, CheckedCut, Cut, CutVerdict, FollowUp, Held};
@@ -100,7 +100,7 @@ pub(crate) fn section(mut rows: Vec<Row<'_>>, all_namespaces: bool, flags: &Conn
             details.push(lines);
         }
     }
-    table.fit(columns, &[(2, TruncateAt::Middle), (1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
+    table.fit(columns, Spare { columns: &["RUN"], prose: &[] });
     table.with_details(details)
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::rollout::wording;
 use super::term::page::Page;
-use super::term::table::{Column, Table, TruncateAt};
+use super::term::table::{Column, Spare, Table};
 use super::term::text;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::command;
@@ -119,8 +119,6 @@ const TABLE_COLUMNS: &[Column] = &[
     Column::wide("NAME"),
     Column::wide("EXPLANATION"),
 ];
-const WORKLOAD_INDEX: usize = 1;
-const BY_INDEX: usize = 6;
 
 /// A row for each policy.
 pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
@@ -140,7 +138,7 @@ pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now:
         ]);
     }
     let max_width = if wide { usize::MAX } else { columns };
-    table.fit(max_width, &[(BY_INDEX, TruncateAt::End), (WORKLOAD_INDEX, TruncateAt::Middle)]);
+    table.fit(max_width, Spare { columns: &["AGE", "BY"], prose: &[] });
     table.to_string()
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use super::commit_message::SHARES_RESOURCES;
-use super::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
@@ -167,7 +167,7 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         };
         details.push(lines.iter().flat_map(wrap).collect::<Vec<_>>());
     }
-    table.fit(columns, &[(2, TruncateAt::Middle), (1, TruncateAt::Middle), (0, TruncateAt::Middle)]);
+    table.fit(columns, Spare::default());
     table.with_details(details) + "\n"
 }
 

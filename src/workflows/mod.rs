@@ -1,6 +1,7 @@
 //! The steps that several commands share. docs/architecture.md has the order in which the modules may import each other.
 
 pub(crate) mod adoption;
+pub(crate) mod bare_names;
 pub(crate) mod branch;
 pub(crate) mod contexts;
 mod control;

@@ -22,7 +22,7 @@ pub struct AnalysisFlags {
     /// Comma-separated evaluators to run after each pause: cpu-throttling, cpu-pressure, cpu-starvation,
     /// memory-headroom, memory-pressure, latency, errors, restarts. auto selects them from the change and the available
     /// metrics. Add a threshold after a colon, such as memory-headroom:0.9 or latency:250ms.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", add = clap_complete::ArgValueCandidates::new(crate::cli::args::candidates::evaluators), value_delimiter = ',')]
     pub analyze: Option<Vec<EvaluatorSpec>>,
     /// Custom query that fails above or below a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
     #[arg(long, value_name = "NAME>VALUE=QUERY", value_parser = parse_promql)]

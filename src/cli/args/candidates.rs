@@ -56,11 +56,6 @@ pub(crate) fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
 /// `app=`, then `app=requests.cpu=`, for `--set`.
 pub(crate) fn set_values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();
-    let list_containers = async |connection: Connection| {
-        let args = typed_args(std::env::args()).collect::<Vec<_>>();
-        let Some(workload) = find_workload(&args, &connection.namespace) else { return Vec::new() };
-        names::containers(&connection, &workload).await.unwrap_or_default()
-    };
     let containers = if prefix.contains('=') { Vec::new() } else { from_cluster(list_containers) };
     candidates(complete_set_value(&prefix, &containers))
 }
@@ -163,6 +158,27 @@ fn only_flags_of(command: &Command, mut args: impl Iterator<Item = String>) -> V
         flags.extend(value);
     }
     flags
+}
+
+async fn list_containers(connection: Connection) -> Vec<String> {
+    let args = typed_args(std::env::args()).collect::<Vec<_>>();
+    let Some(workload) = find_workload(&args, &connection.namespace) else { return Vec::new() };
+    names::containers(&connection, &workload).await.unwrap_or_default()
+}
+
+/// The names for `-c`.
+pub(crate) fn containers() -> Vec<CompletionCandidate> {
+    candidates(from_cluster(list_containers))
+}
+
+/// The names for `--node`.
+pub(crate) fn nodes() -> Vec<CompletionCandidate> {
+    candidates(from_cluster(names::nodes))
+}
+
+/// The names for `--analyze`.
+pub(crate) fn evaluators() -> Vec<CompletionCandidate> {
+    crate::core::analysis::evaluator::NAMES.map(CompletionCandidate::new).into()
 }
 
 #[cfg(test)]

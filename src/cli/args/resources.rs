@@ -16,7 +16,7 @@ pub struct ResourceFlags {
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub limits: Vec<String>,
     /// The containers that --requests and --limits apply to; * is a wildcard [default: *]
-    #[arg(short, long, alias = "container", value_name = "NAME", value_delimiter = ',')]
+    #[arg(short, long, alias = "container", add = clap_complete::ArgValueCandidates::new(crate::cli::args::candidates::containers), value_name = "NAME", value_delimiter = ',')]
     pub containers: Vec<String>,
 }
 

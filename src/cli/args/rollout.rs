@@ -45,7 +45,7 @@ pub struct RolloutArgs {
     /// Only print the plan: client or server
     ///
     /// With server, the resize also passes through the API server's admission control.
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, num_args = 0..=1, require_equals = true, default_missing_value = "client", hide_default_value = true, hide_possible_values = true)]
     pub dry_run: DryRun,
     /// The period of usage history to check. Only `plan --history` sets it.
     #[arg(skip)]

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::pod::{pod_name, refuse_pods};
+use crate::cli::args::pod::is_pod_type;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
@@ -153,6 +154,13 @@ pub(super) fn require_valid_name(name: &str) -> Result<(), CommandError> {
         )));
     }
     Ok(())
+}
+
+/// Whether the word can only be a name: it is neither a type nor a verb of `kubectl rollout`.
+pub(crate) fn is_bare_name(word: &str) -> bool {
+    let is_type = WorkloadKind::parse(word).is_some() || WorkloadKind::CronJob.is_spelled(word) || is_pod_type(word);
+    let is_verb = matches!(word, "status" | "history" | "undo" | "pause" | "resume" | "restart");
+    is_valid_name(word, 253) && !is_type && !is_verb
 }
 
 #[cfg(test)]

@@ -77,3 +77,11 @@ pub(crate) fn stdout_columns() -> usize {
     }
     terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))
 }
+
+/// The height of stdout. Unlimited if it is not a terminal.
+pub(crate) fn stdout_rows() -> usize {
+    if !environment::is_terminal(Stream::Stdout) {
+        return usize::MAX;
+    }
+    terminal_size::terminal_size_of(io::stdout()).map_or(24, |(_, rows)| usize::from(rows.0))
+}

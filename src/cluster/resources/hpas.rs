@@ -28,9 +28,12 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
     let current_metrics = status.current_metrics.as_deref().unwrap_or_default();
     let metrics = spec.metrics.iter().flatten();
-    let tolerance = spec.behavior.and_then(|behavior| behavior.scale_up?.tolerance);
+    let behavior = spec.behavior.unwrap_or_default();
+    let [scale_up_tolerance, scale_down_tolerance] = [behavior.scale_up, behavior.scale_down]
+        .map(|rules| Millicores::parse(&rules?.tolerance?.0).ok().map(Millicores::get));
     Hpa {
-        scale_up_tolerance: tolerance.and_then(|share| Millicores::parse(&share.0).ok()).map(Millicores::get),
+        scale_up_tolerance,
+        scale_down_tolerance,
         average_values: metrics.clone().filter_map(average_value_target).collect(),
         scaled_object: keda_owner.map(|owner| owner.name.clone()),
         has_other_metrics: metrics.clone().count() > 1,

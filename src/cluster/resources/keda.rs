@@ -42,14 +42,18 @@ fn hpa_of(object: &DynamicObject, reference: &WorkloadRef) -> Option<Hpa> {
     }
     let name = object.metadata.name.clone()?;
     let triggers = spec["triggers"].as_array()?;
-    let tolerance = &spec["advanced"]["horizontalPodAutoscalerConfig"]["behavior"]["scaleUp"]["tolerance"];
+    let behavior = &spec["advanced"]["horizontalPodAutoscalerConfig"]["behavior"];
+    let [scale_up_tolerance, scale_down_tolerance] = ["scaleUp", "scaleDown"].map(|way| {
+        Millicores::parse(behavior[way]["tolerance"].to_string().trim_matches('"')).ok().map(Millicores::get)
+    });
     let mut hpa = Hpa {
         name: format!("keda-hpa-{name}"),
         scaled_object: Some(name),
         has_other_metrics: triggers.len() > 1,
         min_replicas: spec["minReplicaCount"].as_u64().unwrap_or(0).max(1),
         max_replicas: spec["maxReplicaCount"].as_u64().unwrap_or(DEFAULT_MAX_REPLICAS),
-        scale_up_tolerance: Millicores::parse(tolerance.to_string().trim_matches('"')).ok().map(Millicores::get),
+        scale_up_tolerance,
+        scale_down_tolerance,
         ..Hpa::default()
     };
     for trigger in triggers {

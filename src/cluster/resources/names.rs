@@ -1,14 +1,14 @@
 //! Names of objects and containers, for shell completion and `--set`. Object names come from the first page of a list
 //! request; if that request fails, no names are returned.
 
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use kube::api::ListParams;
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
 use crate::cluster::ClusterError;
 use crate::cluster::client::connection::Connection;
-use crate::cluster::json_api::get_resolved_workload;
+use crate::cluster::json_api::{get_resolved_workload, get_workload};
 use crate::cluster::wire::partial_workload::{Status, api};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -48,4 +48,12 @@ where
     let list = api.list_metadata(&ListParams::default().limit(MAX_NAMES)).await;
     let items = list.map(|list| list.items).unwrap_or_default();
     items.into_iter().filter_map(|item| item.metadata.name).map(|name| format!("{prefix}{name}")).collect()
+}
+
+pub(crate) async fn nodes(connection: Connection) -> Vec<String> {
+    list_names(&Api::<Node>::all(connection.read), "").await
+}
+
+pub(crate) async fn exists(connection: &Connection, workload: &WorkloadRef) -> Result<bool, ClusterError> {
+    Ok(get_workload(&connection.read, workload).await?.is_some())
 }

@@ -36,6 +36,22 @@ pub(super) fn add_schedule(progress: &mut Progress, object: &Value) {
     // With a time of zero, the controller may not see a success either.
     let has_time_to_live = spec["jobTemplate"]["spec"]["ttlSecondsAfterFinished"].as_u64() > Some(0);
     progress.deletes_failed_jobs = spec["failedJobsHistoryLimit"] == 0 || has_time_to_live;
+
+    let replaces = spec["concurrencyPolicy"] == "Replace" && spec["suspend"] != true;
+    let overdue = spec["schedule"]
+        .as_str()
+        .filter(|_| replaces)
+        .and_then(|schedule| third_start_without_success(schedule, progress));
+    progress.replaces_unfinished_jobs = overdue.is_some() && overdue <= progress.last_schedule;
+}
+
+/// By then, two Jobs have been replaced. Another time zone than UTC can make that one. The count starts again with a
+/// change of the spec, which may have ended a suspension.
+fn third_start_without_success(schedule: &str, progress: &Progress) -> Option<jiff::Timestamp> {
+    let since = progress.last_success.max(progress.changed_at).max(progress.created_at)?;
+    let mut starts =
+        schedule.parse::<croner::Cron>().ok()?.iter_after(chrono::DateTime::from_timestamp(since.as_second(), 0)?);
+    jiff::Timestamp::from_second(starts.nth(2)?.timestamp()).ok()
 }
 
 pub(super) fn add_conditions(progress: &mut Progress, reference: &WorkloadRef, object: &PartialWorkload) {
@@ -62,4 +78,29 @@ fn job_state(reference: &WorkloadRef, object: &PartialWorkload) -> JobState {
 
 fn condition<'a>(object: &'a PartialWorkload, kind: &str, status: &str) -> Option<&'a Condition> {
     object.status.as_ref()?.conditions.iter().flatten().find(|one| *one.kind == *kind && *one.status == *status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::twice_replaced("Replace", "@hourly", "09:10", true)]
+    #[case::once_replaced("Replace", "0 * * * *", "10:10", false)]
+    #[case::uneven_schedule("Replace", "0 1,2,12 * * *", "02:10", false)]
+    #[case::another_policy("Allow", "0 * * * *", "01:10", false)]
+    fn replaced_jobs_are_counted_by_the_schedule(
+        #[case] policy: &str,
+        #[case] schedule: &str,
+        #[case] success: &str,
+        #[case] expected: bool,
+    ) {
+        let spec = serde_json::json!({"concurrencyPolicy": policy, "schedule": schedule});
+        let success = format!("2026-03-01T{success}:00Z");
+        let status = serde_json::json!({"lastSuccessfulTime": success, "lastScheduleTime": "2026-03-01T12:00:00Z"});
+
+        let mut progress = Progress::default();
+        add_schedule(&mut progress, &serde_json::json!({"spec": spec, "status": status}));
+        assert_eq!(progress.replaces_unfinished_jobs, expected);
+    }
 }

@@ -110,6 +110,12 @@ async fn saturated_hpas(
 fn if_saturated(hpa: &HorizontalPodAutoscaler) -> Option<(WorkloadRef, SaturatedHpa)> {
     let status = hpa.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();
+    // A controller that has no metrics keeps its other conditions as they were.
+    let is_inactive = conditions.clone().any(|one| one.type_ == "ScalingActive" && one.status == "False");
+    if is_inactive || hpa.spec.min_replicas.unwrap_or(1) == hpa.spec.max_replicas {
+        return None;
+    }
+
     conditions.find(|one| one.status == "True" && one.reason.as_deref() == Some("TooManyReplicas"))?;
     // The condition is out of date just after the maximum was raised.
     if status.desired_replicas < hpa.spec.max_replicas {

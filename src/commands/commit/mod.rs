@@ -24,6 +24,7 @@ mod write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{EnumValueParser, TypedValueParser as _};
 use clap::{Args, ValueHint};
 
 use self::choice::Chooser;
@@ -34,6 +35,7 @@ use self::progress::Tally;
 use self::review::Proposed;
 use self::selection::{Selection, select, select_proposed};
 use crate::cli::args::formats;
+use crate::cli::args::rollout::DryRun;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::Session;
@@ -122,7 +124,7 @@ pub struct CommitArgs {
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub render_timeout: Duration,
     /// Print the changes as a diff without committing
-    #[arg(long)]
+    #[arg(long, value_name = "MODE", action = clap::ArgAction::Set, value_parser = EnumValueParser::<DryRun>::new().map(|mode| mode != DryRun::None), default_value = "none", hide_default_value = true, num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     pub dry_run: bool,
     /// Stage the verified edits, and leave the commit to you
     #[arg(long, hide_short_help = true)]

@@ -84,9 +84,15 @@ impl EnvCompleter for Kubectl {
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut output = Vec::new();
+        let last = args.last().and_then(|word| word.to_str()).filter(|word| word.starts_with('-'));
+        let flag = last.and_then(|word| word.split_once('=')).map(|(flag, _)| format!("{flag}=")).unwrap_or_default();
+
         // fish uses the same line format.
         PreferNames(Fish).write_complete(command, args, current_dir, &mut output)?;
         let output = String::from_utf8_lossy(&output);
+        // After `--flag=`, kubectl's scripts expect the value alone.
+        let output =
+            output.split_inclusive('\n').map(|line| line.strip_prefix(&flag).unwrap_or(line)).collect::<String>();
         writeln!(out, "{output}:{}", directive(&output))
     }
 }

@@ -19,7 +19,7 @@ use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
 use crate::core::eviction::requester::MIRROR_REFUSAL;
 use crate::error::CommandResult;
 use crate::render::eviction::pod_name;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 
 const COLUMNS: &[Column] = &[
     Column::new("POD"),
@@ -28,11 +28,6 @@ const COLUMNS: &[Column] = &[
     Column::new("BUDGETS"),
     Column::non_empty("ANSWER"),
 ];
-
-/// Indexes into `COLUMNS`, in the order in which they are truncated to fit the terminal: the API server's answer,
-/// responders, PDBs, then pod names.
-const TRUNCATION_ORDER: &[(usize, TruncateAt)] =
-    &[(4, TruncateAt::End), (2, TruncateAt::End), (3, TruncateAt::End), (0, TruncateAt::Middle)];
 
 /// One pod of the plan.
 struct Row {
@@ -116,7 +111,7 @@ fn table(rows: &[Row], wide: bool, width: usize) -> String {
     for row in rows {
         table.row(row.cells(wide));
     }
-    table.fit(width, TRUNCATION_ORDER);
+    table.fit(width, Spare { columns: &[], prose: &["ANSWER", "RESPONDERS", "BUDGETS"] });
     table.to_string()
 }
 

@@ -62,7 +62,7 @@ pub struct EvictArgs {
     ///
     /// Takes a list, and may be repeated. Selects the pods in all namespaces, or in the one that -n names. Leaves out static pods and those of daemon sets.
     /// A pod without a controller stays, unless you also name it as pod/NAME.
-    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "off_target")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "off_target", add = clap_complete::ArgValueCandidates::new(crate::cli::args::candidates::nodes))]
     pub node: Vec<String>,
     /// Start the replacement of a Deployment's pod first
     ///
@@ -110,8 +110,7 @@ pub struct EvictArgs {
         value_enum,
         default_value_t,
         hide_default_value = true,
-        hide_possible_values = true
-    )]
+        hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     pub dry_run: DryRun,
 }
 
@@ -172,10 +171,11 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
     let moved: usize =
         plans.iter().map(|plan| plan.selected.pods.iter().filter(|pod| plan.selected.is_moved(pod)).count()).sum();
 
+    let described = plans.first().map(|plan| &plan.selected.description).filter(|text| !text.is_empty());
     let title = format!(
-        "Evict {} of {} in namespace {} of context {}, {}{} at a time.",
+        "Evict {}{} in namespace {} of context {}, {}{} at a time.",
         plural(names.len(), "pod"),
-        plans.first().map_or("", |plan| &plan.selected.description),
+        described.map_or(String::new(), |text| format!(" of {text}")),
         list(plans.iter().map(|plan| plan.namespace.as_str()), MAX_PROMPT_NAMES),
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,

@@ -30,7 +30,7 @@ pub(super) struct SelectedPods {
     pub targets: Vec<Target>,
     /// The current state of the targets that still exist.
     pub pods: Vec<TargetPod>,
-    /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`, `the 3 specified`.
+    /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`. Empty for named pods.
     pub description: String,
     /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<String>,
@@ -69,7 +69,8 @@ impl SelectedPods {
         let known = self.targets.iter().cloned().collect::<BTreeSet<_>>();
         self.targets.extend(other.targets.into_iter().filter(|target| !known.contains(target)));
         self.pods.extend(other.pods.into_iter().filter(|pod| !known.contains(&pod.target)));
-        self.description = format!("{} and {}", self.description, other.description);
+        let first = if self.description.is_empty() { "the given names" } else { &self.description };
+        self.description = format!("{first} and {}", other.description);
         self.warnings.extend(other.warnings);
         self.expected.extend(other.expected);
         self
@@ -176,7 +177,7 @@ async fn by_name(
         let name = &pod.name;
         format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it")
     }));
-    Ok(SelectedPods::new(targets, pods, format!("the {} specified", names.len()), warnings))
+    Ok(SelectedPods::new(targets, pods, String::new(), warnings))
 }
 
 async fn by_workload(

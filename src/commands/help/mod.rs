@@ -1,10 +1,12 @@
 //! The layout of `-h` and `--help`: description, examples, then flags. `-h` fits on one screen.
 
 pub(super) mod command_line;
+mod flag_tips;
 mod groups;
 pub(crate) mod options;
 mod pod_hints;
 pub mod reference;
+mod short;
 pub(crate) mod suggestions;
 
 use clap::builder::Resettable;
@@ -18,57 +20,6 @@ use clap_complete::{ArgValueCandidates, CompletionCandidate};
 
 /// The help template, with examples before usage and flags.
 const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
-
-/// For each command whose flags do not fit on one screen, the clap IDs of those that `-h` shows. `--help` shows all.
-const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
-    ("rollout", &["workload", "filename", "requests", "limits", "from", "verify", "steps", "yes", "dry_run", OUTPUT]),
-    ("plan", &["workload", "filename", "all_namespaces", "set", "from", "verify", "steps", "exit_code", OUTPUT]),
-    (
-        "recommend",
-        &[
-            "workload",
-            "selector",
-            "all_namespaces",
-            "history",
-            "request_margin",
-            "limit_margin",
-            "lower_limits",
-            "prometheus_url",
-            OUTPUT,
-        ],
-    ),
-    ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "verify", "timeout", OUTPUT]),
-    (
-        "status",
-        &[
-            "workload",
-            "selector",
-            "watch",
-            "verify",
-            "exit_code",
-            "all_namespaces",
-            "contexts",
-            "prometheus_url",
-            OUTPUT,
-        ],
-    ),
-    (
-        "report",
-        &[
-            "workload",
-            "run",
-            "verify",
-            "all_namespaces",
-            "cpu_price",
-            "memory_price",
-            "currency",
-            "prometheus_url",
-            OUTPUT,
-        ],
-    ),
-    ("resume", &["workload", "filename", "skip_analysis", "timeout", "yes", OUTPUT]),
-    ("revision", &["workload", "filename", "set", "canonical"]),
-];
 
 /// The clap ID of `-o`.
 const OUTPUT: &str = "output";
@@ -86,12 +37,7 @@ pub(crate) fn with_help_layout(command: Command) -> Command {
 fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
     let mut command =
         examples_first(command).help_template(HELP_TEMPLATE).args(output.map(|arg| output_flag(arg, path)));
-    if let Some((_, shown_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
-        command = command.mut_args(|arg| {
-            let is_hidden = !shown_flags.contains(&arg.get_id().as_str());
-            arg.hide_short_help(is_hidden)
-        });
-    }
+    command = short::shortened(command, path);
     if let Some(forms) = Forms::of(path) {
         command = command.mut_args(|arg| if forms.lacks(arg.get_id().as_str()) { arg.hide(true) } else { arg });
     }

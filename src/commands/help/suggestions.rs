@@ -31,27 +31,33 @@ const VERBS: &[(&str, &str)] = &[
     ("delete", "`kubectl kapr evict` evicts pods"),
 ];
 
-/// The read-only `kubectl rollout` subcommands, which are top-level commands in kapr.
-const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
+/// The command of kapr for a subcommand of `kubectl rollout`.
+fn rollout_alias(verb: &str) -> Option<&str> {
+    match verb {
+        "status" | "history" => Some(verb),
+        "undo" => Some("rollback"),
+        _ => None,
+    }
+}
 
-/// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
+/// Rewrites `rollout status …` to `status …`, and likewise for the other aliases. `None` if that does not apply.
 /// `parsed` is the result of parsing `words` unchanged, in which the alias is read as a workload.
 pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let may_be_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
-            args.recommendation.source.selection.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
+            args.recommendation.source.selection.workload.first().is_some_and(|word| rollout_alias(word).is_some())
         }
         Ok(_) => false,
         // `rollout` rejects flags of the aliases, such as `-w`.
         Err(_) => true,
     };
-    let is_pair = |pair: &[OsString]| pair[0] == "rollout" && ROLLOUT_ALIASES.iter().any(|verb| pair[1] == **verb);
-    let at = words.windows(2).position(is_pair).filter(|_| may_be_alias)?;
-    Some([&words[..at], &words[at + 1..]].concat())
+    let mut pairs = words.windows(2).enumerate().filter(|(_, pair)| may_be_alias && pair[0] == "rollout");
+    let (at, command) = pairs.find_map(|(at, pair)| Some((at, rollout_alias(pair[1].to_str()?)?)))?;
+    Some([&words[..at], &[command.into()], &words[at + 2..]].concat())
 }
 
-/// Rewrites `--verify-startup MODE`, `--surge WHEN`, `-v N` and `-vN` to `FLAG=VALUE`. These values are optional, so without the `=`
-/// clap would read them as a workload.
+/// Rewrites `--dry-run MODE`, `--verify-startup MODE`, `--surge WHEN`, `-v N` and `-vN` to `FLAG=VALUE`. These values
+/// are optional, so without the `=` clap would read them as a workload.
 pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut joined = Vec::<OsString>::new();
@@ -61,6 +67,10 @@ pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<O
         let text = word.to_str().filter(|_| !is_after_separator).unwrap_or_default();
         let is_value = match joined.last().and_then(|flag| flag.to_str()) {
             Some("--verify-startup") => text == "pod" || text == "replace",
+            // That of `commit` has never taken the next word.
+            Some("--dry-run") => {
+                matches!(text, "none" | "client" | "server") && joined.iter().take(2).all(|verb| verb != "commit")
+            }
             Some("--surge") => text == "required" || text == "preferred",
             Some("-v" | "--v") => is_number(text),
             _ => false,
@@ -77,7 +87,10 @@ pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<O
 }
 
 /// Replaces clap's suggestion if the unknown subcommand is another tool's verb.
-pub(crate) fn with_tip(mut error: clap::Error) -> clap::Error {
+pub(crate) fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    if error.kind() == ErrorKind::UnknownArgument {
+        return super::flag_tips::with_tip(error, words);
+    }
     if error.kind() != ErrorKind::InvalidSubcommand {
         return error;
     }

@@ -14,7 +14,7 @@ use crate::core::record::run::policy::Policy;
 use crate::core::status::Status;
 use crate::core::status::next_step::NextStep;
 use crate::core::status::remedy::Remedy;
-use crate::core::status::throttling::Limited;
+use crate::core::status::throttling::{Limited, RecentMemory};
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
 use crate::workflows::validated_values::recommendation_of;
@@ -27,6 +27,9 @@ pub(super) struct Throttling {
     pub by_workload: BTreeMap<WorkloadRef, BTreeMap<String, u64>>,
     /// Says for which workloads it is unknown.
     pub gap: Option<String>,
+    pub memory: BTreeMap<WorkloadRef, BTreeMap<String, RecentMemory>>,
+    /// Set if Prometheus has failed, and `gap` does not say so.
+    pub memory_gap: Option<String>,
 }
 
 /// A Prometheus that cannot be asked fails no command, but is named.
@@ -44,9 +47,11 @@ pub(super) async fn read_throttling(
     let source = args.prometheus.resolve()?;
     let preflight = session.preflight();
     let mut by_workload = BTreeMap::new();
+    let mut memory = BTreeMap::new();
     let mut keep = |index: usize, usage| {
         let (workload, limited) = measured[index];
         by_workload.insert((*workload).clone(), limited.throttled(&usage));
+        memory.insert((*workload).clone(), RecentMemory::by_container(&usage));
     };
     let mut notices = Vec::new();
     let query = Box::pin(preflight.usage(&source, &targets, None, &mut notices, &progress::update, &mut keep));
@@ -54,15 +59,17 @@ pub(super) async fn read_throttling(
 
     let unknown = limited
         .iter()
-        .filter(|(workload, limited)| !by_workload.get(*workload).is_some_and(|known| limited.is_covered_by(known)));
+        .filter(|(workload, limited)| !limited.is_covered_by(by_workload.get(*workload).unwrap_or(&BTreeMap::new())));
     let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.shows_namespaces())), MAX_NAMES);
+    let failure = result.as_ref().err().filter(|_| names.is_empty());
+    let memory_gap = failure.map(|error| format!("OOM kills of worker processes were not checked: {error}"));
     let reason = match result {
         Err(error) => error.to_string(),
         Ok(()) if targets.is_empty() => "the pods have had their limits for less than two minutes".to_owned(),
         Ok(()) => "Prometheus has no data since the last change of the pods".to_owned(),
     };
     let gap = (!names.is_empty()).then(|| format!("throttling was not checked for {names}: {reason}"));
-    Ok(Throttling { by_workload, gap })
+    Ok(Throttling { by_workload, gap, memory, memory_gap })
 }
 
 /// Replaces a suggested raise that `rollout` would refuse. A preflight that cannot be read changes nothing.

@@ -45,6 +45,8 @@ pub(super) struct Listing {
     failure: Option<CommandError>,
     /// A namespace could not be read.
     is_partial: bool,
+    /// With `--exit-code=all`.
+    has_trouble: bool,
 }
 
 pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
@@ -79,7 +81,8 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
         show(first, || all.document(exit.is_ok()), |wide, columns| all.text(args, first, wide, columns))?;
     }
     let exits = all.runs.iter().map(row_exit).chain([detached::exit(&all.detached)]);
-    Ok(exits.filter(|_| args.exit_code).fold(exit?, Exit::max))
+    let exits = exits.chain(all.has_trouble.then_some(Exit::ChangesPending));
+    Ok(exits.filter(|_| args.exit_code.is_some()).fold(exit?, Exit::max))
 }
 
 pub(super) fn row_exit(row: &StatusRow) -> Exit {
@@ -135,7 +138,7 @@ impl Listing {
         if listing.failure.is_none() {
             if listing.runs.is_empty()
                 && inventory.as_ref().is_none_or(|inventory| inventory.workloads.is_empty())
-                && args.exit_code
+                && args.exit_code.is_some()
                 && !args.selection.shows_namespaces()
             {
                 // A scheduled check of a misspelled namespace would pass forever.
@@ -153,8 +156,13 @@ impl Listing {
         }
         read_present(session, &mut listing.runs, inventory.as_ref()).await;
 
-        if let Some(inventory) = inventory.filter(|_| !has_only_runs) {
-            listing.overview = Some(overview(args, session, &inventory, &listing.runs, &names).await?);
+        if let Some(inventory) = inventory.filter(|_| !has_only_runs || args.exits_on_trouble()) {
+            let overview = overview(args, session, &inventory, &listing.runs, &names).await?;
+            if args.exits_on_trouble() {
+                listing.has_trouble = overview.in_trouble().next().is_some() || !overview.others_in_trouble.is_empty();
+                listing.is_partial = !inventory.gaps.is_empty();
+            }
+            listing.overview = Some(overview).filter(|_| !has_only_runs);
         }
         Ok(listing)
     }
@@ -190,6 +198,7 @@ impl Listing {
             .extend(other.pending.into_iter().map(|item| PendingEviction { context: context.cloned(), ..item }));
         self.detached.extend(other.detached);
         self.is_partial |= other.is_partial;
+        self.has_trouble |= other.has_trouble;
 
         let Some(mut overview) = other.overview else { return };
         if let Some(context) = context {
@@ -225,7 +234,8 @@ impl Listing {
     }
 }
 
-/// `None` if no workload can be listed. With `-l`, a failed list would hide runs, so it fails the command.
+/// `None` if no workload can be listed. That fails the command if it would hide runs from `-l`, or trouble from
+/// `--exit-code=all`.
 async fn read_inventory(
     args: &StatusArgs,
     session: &Session,
@@ -240,7 +250,7 @@ async fn read_inventory(
         Err(error) => error,
     };
 
-    if selector.is_some() {
+    if selector.is_some() || args.exits_on_trouble() {
         return Err(error.into());
     }
     if !matches!(error, ClusterError::Forbidden { .. }) {
@@ -269,7 +279,8 @@ async fn overview(
     for listed in inventory.workloads.values() {
         let ListedWorkload { view, pods, .. } = listed;
         let throttled = throttling.by_workload.remove(&view.reference).unwrap_or_default();
-        let reports = Reports { throttled, is_verified: args.verify, ..inventory.reports.of(&view.reference) };
+        let memory = throttling.memory.remove(&view.reference).unwrap_or_default();
+        let reports = Reports { throttled, memory, is_verified: args.verify, ..inventory.reports.of(&view.reference) };
 
         let mut row = workload_row(listed, &runs, &reports, now);
         for job in listed.open_jobs() {
@@ -292,7 +303,7 @@ async fn overview(
     overview.notes.extend(inventory.gaps.iter().map(|error| format!("the list is incomplete: {error}")));
     overview.notes.extend(inventory.no_usage.as_ref().map(ToString::to_string));
     overview.notes.extend(inventory.reports.gaps.iter().cloned());
-    overview.notes.extend(throttling.gap);
+    overview.notes.extend(throttling.gap.or(throttling.memory_gap));
     Ok(overview)
 }
 

@@ -70,9 +70,12 @@ pub struct StatusArgs {
     /// Check in Prometheus for throttling, and whether lowered values have been enough since their runs or deploys
     #[arg(long, conflicts_with = "watch")]
     pub verify: bool,
-    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, needs attention after a cut, or has an unfinished run
-    #[arg(long, conflicts_with = "watch")]
-    pub exit_code: bool,
+    /// Exit with 10 if a run needs attention; with =all, also if any workload is in trouble
+    ///
+    /// A run needs attention if it is unfinished, or if its workload is unhealthy at its values, has lost them, or has
+    /// regressed after a decrease.
+    #[arg(long, value_name = "WHAT", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "runs", hide_possible_values = true, conflicts_with = "watch")]
+    pub exit_code: Option<ExitScope>,
     #[command(flatten)]
     pub contexts_arg: ContextsArg,
     #[command(flatten)]
@@ -85,6 +88,12 @@ pub enum SortKey {
     Memory,
 }
 
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExitScope {
+    Runs,
+    All,
+}
+
 impl From<SortKey> for SortBy {
     fn from(key: SortKey) -> Self {
         match key {
@@ -95,6 +104,10 @@ impl From<SortKey> for SortBy {
 }
 
 impl StatusArgs {
+    fn exits_on_trouble(&self) -> bool {
+        self.exit_code == Some(ExitScope::All)
+    }
+
     /// Whether the output is a list, which several names select from.
     fn is_list(&self) -> CommandResult<bool> {
         let words = &self.selection.workload;
@@ -148,7 +161,12 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         status.next = Next::default();
     }
     let exit = print_status(args, session, &status, follow_up.as_ref(), &pending, &detached)?;
-    Ok(if args.exit_code && needs_attention { exit.max(Exit::ChangesPending) } else { exit })
+    let is_in_trouble = args.exits_on_trouble() && status.troubles.iter().any(|trouble| trouble.kind.is_trouble());
+    Ok(if is_in_trouble || (args.exit_code.is_some() && needs_attention) {
+        exit.max(Exit::ChangesPending)
+    } else {
+        exit
+    })
 }
 
 /// Unlike other commands, it also shows a `CronJob`.
@@ -169,6 +187,8 @@ async fn diagnose(
         let mut throttling =
             findings::read_throttling(args, session, &[(&workload.reference, status.pod_views())]).await?;
         session.warn(throttling.gap.as_slice());
+        session.warn(throttling.memory_gap.as_slice());
+        status.reports.memory = throttling.memory.remove(&workload.reference).unwrap_or_default();
         status.reports.is_verified = true;
         status.reports.throttled = throttling.by_workload.remove(&workload.reference).unwrap_or_default();
     }
@@ -211,7 +231,7 @@ fn print_status(
     show(session, document, text)?;
 
     let exit = scheduled_check_exit(&status.record, &status.final_check).max(detached::exit(detached));
-    Ok(if args.exit_code { exit } else { Exit::Done })
+    Ok(if args.exit_code.is_some() { exit } else { Exit::Done })
 }
 
 /// Appends the section of `--verify`, except to output that is meant for scripts.

@@ -4,7 +4,7 @@ use super::list::{Listing, row_exit};
 use super::{StatusArgs, detached, evictions, name_line, table_or_notice, with_verdicts};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::session::Session;
-use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::streams::{stdout_rows, write_stderr};
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::status::overview::WorkloadOverview;
@@ -21,6 +21,53 @@ const MAX_LINES_ABOVE_TOTAL: usize = 16;
 
 impl Listing {
     pub(super) fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
+        let whole = self.whole_text(args, session, wide, columns);
+        // The shell's next prompt needs a row too.
+        let is_too_long = !wide && args.sort_by.is_none() && whole.lines().count() >= stdout_rows();
+        match &self.overview {
+            Some(overview) if is_too_long && overview.in_trouble().next().is_some() => {
+                self.only_trouble(overview, args, session, columns)
+            }
+            _ => whole,
+        }
+    }
+
+    fn only_trouble(&self, overview: &Overview, args: &StatusArgs, session: &Session, columns: usize) -> String {
+        let mut hidden = plural(overview.rows.len() - overview.in_trouble().count(), "other workload");
+        let open_runs = self.runs.iter().filter(|row| row.needs_action()).count();
+        if open_runs > 0 {
+            hidden = format!("{hidden}, and {} to act on", plural(open_runs, "run"));
+        }
+
+        let problems = overview.problems(args.selection.shows_namespaces(), columns);
+        let ending = self.ending(overview, args, vec![hidden]);
+        joined(
+            self.add_unfinished(problems, args, session, columns),
+            &overview.summary(&ending, &session.connection_flags, columns),
+        )
+    }
+
+    /// Holds, detached pods and pending evictions.
+    fn add_unfinished(&self, mut text: String, args: &StatusArgs, session: &Session, columns: usize) -> String {
+        if !session.output.no_headers {
+            text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
+        }
+        let text = detached::add_to_text(text, session, &self.detached, columns);
+        evictions::add_to_text(text, session, &self.pending, args.selection.shows_namespaces(), columns)
+    }
+
+    fn ending<'a>(&self, overview: &'a Overview, args: &StatusArgs, counts: Vec<String>) -> Ending<'a> {
+        let flags = args.prometheus.repeated().filter(|_| args.verify).map(|flags| format!(" --verify{flags}"));
+        Ending {
+            counts,
+            repeats_trouble: false,
+            all_namespaces: args.selection.shows_namespaces(),
+            next: self.most_urgent(overview),
+            next_flags: flags.unwrap_or_default(),
+        }
+    }
+
+    fn whole_text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
         let all_namespaces = args.selection.shows_namespaces();
         if session.output.output == OutputFormat::Name {
             return self.runs.iter().map(|row| name_line(&row.workload)).collect();
@@ -42,12 +89,8 @@ impl Listing {
             }
         };
 
-        let mut text = self.add_verdicts(tables, args, session, &mut counts, columns);
-        if !session.output.no_headers {
-            text.push_str(&list::holds(&self.runs, &session.connection_flags, columns));
-        }
-        let text = detached::add_to_text(text, session, &self.detached, columns);
-        let text = evictions::add_to_text(text, session, &self.pending, all_namespaces, columns);
+        let text = self.add_verdicts(tables, args, session, &mut counts, columns);
+        let text = self.add_unfinished(text, args, session, columns);
 
         let Some(overview) = &self.overview else { return text };
         if text.is_empty() && overview.other_pods == 0 {
@@ -59,13 +102,9 @@ impl Listing {
             write_stderr(&format!("no workloads found{scope}\n"));
             return text;
         }
-        let verify_flags = args.prometheus.repeated().filter(|_| args.verify).map(|flags| format!(" --verify{flags}"));
         let ending = Ending {
-            counts,
             repeats_trouble: text.lines().count() > MAX_LINES_ABOVE_TOTAL,
-            all_namespaces,
-            next: self.most_urgent(overview),
-            next_flags: verify_flags.unwrap_or_default(),
+            ..self.ending(overview, args, counts)
         };
         joined(text, &overview.summary(&ending, &session.connection_flags, columns))
     }

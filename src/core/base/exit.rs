@@ -96,7 +96,7 @@ impl Exit {
             }
             Self::Paused => "--pause manual: a step passed; run `resume` to approve the next one",
             Self::ChangesPending => {
-                "plan --exit-code: there are changes to make; status --exit-code: a workload needs attention"
+                "plan --exit-code: there are changes to make; status --exit-code: a run needs attention; with =all, also any workload in trouble"
             }
             Self::Inconclusive => {
                 "the analysis was inconclusive and the run can be resumed, or the startup check was inconclusive and its changes were undone"

@@ -268,7 +268,11 @@ impl Scaling<'_> {
         }
         if !self.target.key.is_cpu() {
             let for_last_step = load.quiet.saturating_mul(self.least + 1).div_ceil(self.least);
-            let beyond_tolerance = load.quiet.saturating_mul(100).div_ceil(100 - TOLERANCE_PERCENT);
+            let beyond_tolerance = load
+                .quiet
+                .saturating_mul(1000)
+                .checked_div(self.pods.hpa.scale_down_share())
+                .map_or(0, |amount| amount + 1);
             return for_last_step.max(beyond_tolerance).max(load.peak);
         }
 
@@ -290,7 +294,7 @@ impl Scaling<'_> {
         loop {
             let sharing = if self.target.key.is_cpu() { self.most } else { pods };
             let total = u128::from(usage_at_most) * u128::from(sharing);
-            let is_tolerated = total * 100 >= target * u128::from(pods) * u128::from(100 - TOLERANCE_PERCENT);
+            let is_tolerated = total * 1000 >= target * u128::from(pods) * u128::from(self.pods.hpa.scale_down_share());
             let wanted = u64::try_from(total.div_ceil(target)).unwrap_or(u64::MAX).max(self.least);
             if is_tolerated || wanted >= pods {
                 return pods;

@@ -213,8 +213,7 @@ impl WorkloadOverview {
     }
 
     pub(crate) fn is_in_trouble(&self) -> bool {
-        self.symptom.is_some()
-            || self.troubles.iter().any(|trouble| !matches!(trouble.kind, TroubleKind::NoRequests { .. }))
+        self.symptom.is_some() || self.troubles.iter().any(|trouble| trouble.kind.is_trouble())
     }
 
     /// Trouble first, then the largest unused requests, and without usage the largest requests.

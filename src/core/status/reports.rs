@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::status::throttling::RecentMemory;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Reports {
@@ -18,6 +19,8 @@ pub struct Reports {
     pub(crate) throttled: BTreeMap<String, u64>,
     /// `--verify` has asked Prometheus.
     pub(crate) is_verified: bool,
+    /// By container, with `--verify`.
+    pub(crate) memory: BTreeMap<String, RecentMemory>,
     /// Sentences about what could not be read.
     pub(crate) gaps: Arc<[String]>,
 }

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent};
+use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
@@ -67,7 +68,9 @@ impl Summary {
         }
         lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
         let took = self.started_at.map_or(String::new(), |started_at| format!(", in {}", text::age_at(started_at, at)));
-        lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
+        if result.mode != Mode::Request {
+            lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
+        }
         let mut pods = result.pods.iter().collect::<Vec<_>>();
         if pods.len() > MAX_PODS {
             pods.sort_by_key(|pod| pod.outcome.is_evicted());

@@ -1,10 +1,10 @@
-//! The table of a fleet's plan and result. It takes more lines before it cuts a name, and never drops a value.
+//! The table of a fleet's plan and result. It takes more lines, and never drops a value.
 
 use super::delta_cells;
 use crate::core::record::evidence::CheckResult;
 use crate::core::rollout::fleet::{FleetItem, FleetMember};
 use crate::core::rollout::outcome::Outcome;
-use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use crate::render::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use crate::render::term::text;
 
 const COLUMNS: &[Column] = &[
@@ -42,7 +42,7 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
     }
     let room = columns.saturating_sub(table.width_without(CHANGE));
     if changes.iter().copied().flatten().any(|change| text::width(change) > room) {
-        table.fit(columns, &[(0, TruncateAt::Middle), (1, TruncateAt::Middle), (2, TruncateAt::Middle)]);
+        table.fit(columns, Spare { columns: &["MEMORY", "CPU", "PODS"], prose: &[] });
         return table
             .with_details(changes.iter().map(|own| text::pack(own, columns.saturating_sub(DETAIL_INDENT.len()))));
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::format::document::Document;
 use super::preflight::and_more;
 use super::term::page::Page;
-use super::term::table::{Column, Table, TruncateAt};
+use super::term::table::{Column, Spare, Table};
 use super::term::text;
 use super::usage;
 use crate::core::model::pod::current_usage::display_used;
@@ -49,9 +49,6 @@ const COLUMNS: &[Column] = &[
     Column::new("NOTE"),
 ];
 // Indexes into `COLUMNS`.
-const NAME: usize = 0;
-const CHANGE: usize = 4;
-const NOTE: usize = 6;
 
 /// The plan as text, wrapped to `columns`.
 pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
@@ -66,7 +63,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
         let verdict = if too_large.contains(index) { "too large" } else { verdict(pod) };
         table.row(row(view, pod, verdict, wide));
     }
-    table.fit(page.line_width(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
+    table.fit(page.line_width(), Spare { columns: &[], prose: &["CHANGE", "NOTE"] });
     if view.preflight.plan.pods.is_empty() {
         page.line("the workload has no pods");
     } else if !table.is_empty() {

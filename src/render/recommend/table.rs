@@ -5,7 +5,7 @@ use crate::core::analysis::usage::short_duration;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::fleet::delta_cells;
 use crate::render::rollout::change::key_label;
-use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use crate::render::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use crate::render::term::text;
 
 const fn columns(total_cpu: Column, total_memory: Column) -> [Column; 11] {
@@ -50,7 +50,7 @@ pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> Stri
         }
     }
     let mut table = build(view, wide, Detail::OnlyTotals);
-    table.fit(line_width, &[(0, TruncateAt::Middle), (1, TruncateAt::Middle)]);
+    table.fit(line_width, Spare::default());
     let values = |workload: &WorkloadRecommendation| {
         let lines = workload.containers.iter().flat_map(|container| {
             let value = |key| {

@@ -94,7 +94,10 @@ impl Summary {
         lines.extend(checks::startup_warning(result).map(|warning| self.note(&format!("Warning: {warning}."))));
         lines.push(Line::new());
 
-        if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
+        let is_in_headline = self.detail != Detail::Full
+            && result.conclusion.cause().is_some()
+            && result.pods.iter().all(|pod| pod.state == PodState::Restored);
+        if !is_in_headline && !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
             lines.push(field("pods", pod_counts(result)));
         }
         lines.extend(pod_lines(result, self.detail));
@@ -120,7 +123,10 @@ impl Summary {
     }
 
     fn headline_and_notes(&self, result: &RunResult) -> Vec<Line> {
+        let operator = self.started.as_ref().map(|(_, started)| &started.operator);
+        let is_own_request = matches!(result.conclusion.cause(), Some(Cause::Requested { by }) if Some(by) == operator);
         let notes = wording::cause(result)
+            .filter(|_| !is_own_request)
             .into_iter()
             .chain(denial_note(result))
             .chain(skip_note(result))

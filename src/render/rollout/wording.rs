@@ -289,7 +289,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
 pub(crate) fn final_check_headline(result: &RunResult) -> Option<String> {
     let Conclusion::Ended(outcome) = &result.conclusion else { return None };
     let ended = match outcome {
-        _ if outcome.is_validated() => "every step passed",
+        _ if outcome.is_validated() => "the values were rolled out",
         RunOutcome::Aborted { .. } => "the run was aborted",
         _ => "the rollback has ended",
     };

@@ -10,7 +10,7 @@ use crate::core::status::{Drift, PodStatus, Status};
 use crate::render::rollout::state_style::{DisplayPriority, StateCounts, StateStyle};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 /// Maximum pod rows without `-o wide`.
@@ -88,8 +88,7 @@ fn run_table(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         for pod in &shown {
             table.row(row(view, pod));
         }
-        // Truncate NAME.
-        table.fit(page.line_width(), &[(0, TruncateAt::Middle)]);
+        table.fit(page.line_width(), Spare { columns: &["AGE", "STEP"], prose: &[] });
         page.table(&table);
     } else {
         let mut table = Table::new(SHORT_COLUMNS, wide);
@@ -97,8 +96,7 @@ fn run_table(view: &StatusView<'_>, wide: bool, page: &mut Page) {
             let [name, _, step, state, _, _, _, _, _, age, message] = row(view, pod);
             table.row([name, step, state, age, message]);
         }
-        // Truncate MESSAGE, then NAME.
-        table.fit(page.line_width(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
+        table.fit(page.line_width(), Spare { columns: &[], prose: &["MESSAGE"] });
         page.table(&table);
     }
     if !hidden.is_empty() {
@@ -215,8 +213,7 @@ fn values_table(status: &Status, page: &mut Page) {
             ]);
         }
     }
-    // Truncate CONTAINER.
-    table.fit(page.line_width(), &[(0, TruncateAt::End)]);
+    table.fit(page.line_width(), Spare::default());
     if !table.is_empty() {
         page.table(&table);
     }

@@ -59,6 +59,11 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
         ),
         TroubleKind::ResizeStalled { state: Stall::Stuck } => format!("a resize is stuck in progress in {count}"),
         TroubleKind::ResizeStalled { state } => format!("a resize is {state:?} in {count}"),
+        TroubleKind::WorkersOomKilled { container, limit } => format!(
+            "processes of container {container} were OOM-killed at its limit of {} in up to {count}",
+            memory(*limit)
+        ),
+        TroubleKind::JobsReplaced => return format!("its Jobs keep being replaced{cause}"),
         TroubleKind::Evicted => format!("the kubelet has evicted {count}"),
         TroubleKind::NotReady => format!("{count} not ready"),
         TroubleKind::Unschedulable { reason } => format!("{count} cannot be scheduled ({reason})"),

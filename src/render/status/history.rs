@@ -14,7 +14,7 @@ use crate::core::status::history::HistoryEntry;
 use crate::render::analysis::timeline;
 use crate::render::rollout::{change, wording};
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, DETAIL_INDENT, Table, TruncateAt};
+use crate::render::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use crate::render::term::text;
 
 const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Column::new("REASON"));
@@ -40,9 +40,6 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 13] {
     ]
 }
 
-/// The columns to truncate on a narrow terminal, in order: REASON, BY, WORKLOAD.
-const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
-    [(10, TruncateAt::End), (9, TruncateAt::End), (1, TruncateAt::Middle)];
 const CHANGE: usize = 5;
 
 /// Maximum pods listed as not restored.
@@ -105,13 +102,13 @@ fn render_rows<'a>(
 
     // A change is never cut off. If it does not fit beside the whole name of its workload, it goes below its row.
     let mut beside = table.clone();
-    beside.fit(line_width, &TRUNCATION_ORDER[..2]);
+    beside.fit(line_width, Spare { columns: &[], prose: &["REASON", "BY"] });
     if beside.width() <= line_width {
         return beside.to_string();
     }
     let room = line_width.saturating_sub(DETAIL_INDENT.len());
     let changes = table.take_column(CHANGE);
-    table.fit(line_width, &TRUNCATION_ORDER);
+    table.fit(line_width, Spare { columns: &[], prose: &["REASON", "BY"] });
     table.with_details(
         changes.iter().map(|change| text::wrap(change, room, usize::MAX).into_iter().map(String::from).collect()),
     )
@@ -296,8 +293,7 @@ pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: 
         ]);
     }
     if !wide {
-        // Truncate CAUSE, then BY, then CHANGE.
-        table.fit(line_width, &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)]);
+        table.fit(line_width, Spare { columns: &[], prose: &["CAUSE", "BY", "CHANGE"] });
     }
     table.to_string()
 }

@@ -21,7 +21,7 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 /// A workload with its record, or the reason why the record cannot be read.
@@ -82,15 +82,6 @@ const COLUMNS: &[Column] = &[
     Column::new("NEXT"),
 ];
 
-/// The columns to truncate on a narrow terminal, in order: HOLDER, WORKLOAD, NAMESPACE, CONTEXT, STATE.
-const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
-    (8, TruncateAt::End),
-    (2, TruncateAt::Middle),
-    (1, TruncateAt::Middle),
-    (0, TruncateAt::Middle),
-    (5, TruncateAt::End),
-];
-
 /// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
 pub(crate) fn table<'a>(
     rows: impl IntoIterator<Item = &'a StatusRow> + Clone,
@@ -113,7 +104,7 @@ pub(crate) fn table<'a>(
         let step = if all_namespaces && !wide { dash() } else { step };
         table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
     }
-    table.fit(line_width, &TRUNCATION_ORDER);
+    table.fit(line_width, Spare { columns: &["STEP", "RUN-AGE", "RUN"], prose: &["LOCK", "STATE"] });
     page.table(&table);
     for status in rows.into_iter().filter(|_| errors_below) {
         if let Err(reason) = &status.record {

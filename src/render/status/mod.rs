@@ -7,6 +7,7 @@ pub(crate) mod json;
 pub(crate) mod list;
 pub(crate) mod overview;
 mod pods;
+mod problems;
 mod spreadsheet;
 pub(crate) mod withdrawn;
 pub(crate) mod workload;

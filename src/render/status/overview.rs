@@ -11,7 +11,7 @@ use crate::core::status::overview::{PodAmounts, ResourceOverview, SortBy, UsageT
 use crate::core::status::trouble::TroubleKind;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 /// The workloads of one or more clusters.
@@ -58,14 +58,10 @@ const WITH_USAGE: &[Column] = &columns("CPU USED/REQUEST", "MEMORY USED/REQUEST/
 const WITHOUT_USAGE: &[Column] = &columns("CPU REQUEST", "MEMORY REQUEST/LIMIT");
 const NARROW: &[Column] = &columns("CPU", "MEMORY");
 
-/// CONTEXT, NAMESPACE, WORKLOAD, FINDING.
-const TRUNCATION_ORDER: [(usize, TruncateAt); 4] =
-    [(0, TruncateAt::Middle), (1, TruncateAt::Middle), (2, TruncateAt::Middle), (6, TruncateAt::End)];
-
 const MAX_NAMES: usize = 2;
 const MAX_REPEATED: usize = 8;
 
-fn label(kind: &TroubleKind) -> &str {
+pub(super) fn label(kind: &TroubleKind) -> &str {
     match kind {
         TroubleKind::OomKilled { .. } => "OOMKilled",
         TroubleKind::Unschedulable { .. } => "Unschedulable",
@@ -79,6 +75,8 @@ fn label(kind: &TroubleKind) -> &str {
         TroubleKind::ResizeStalled { state: Stall::Infeasible } => "resize Infeasible",
         TroubleKind::ResizeStalled { state: Stall::Deferred } => "resize Deferred",
         TroubleKind::ResizeStalled { state: Stall::Stuck } => "resize stuck",
+        TroubleKind::WorkersOomKilled { .. } => "workers OOMKilled",
+        TroubleKind::JobsReplaced => "Jobs replaced",
         TroubleKind::Evicted => "Evicted",
         TroubleKind::NotReady => "not ready",
         TroubleKind::NoPods => "no pods",
@@ -124,7 +122,7 @@ impl Overview {
         self.rows.iter().any(|row| row.cpu.total.used.or(row.memory.total.used).is_some())
     }
 
-    /// If it is too wide, it gets short headers and kinds before any name is cut.
+    /// If it is too wide, it first gets short headers.
     pub(crate) fn table(&self, all_namespaces: bool, wide: bool, line_width: usize) -> String {
         if self.rows.is_empty() {
             return String::new();
@@ -132,30 +130,25 @@ impl Overview {
 
         let mut page = Page::new(if wide { usize::MAX } else { line_width });
         let headers = if self.has_usage() { WITH_USAGE } else { WITHOUT_USAGE };
-        let full = self.table_with(headers, WorkloadKind::singular, all_namespaces, wide);
+        let full = self.table_with(headers, all_namespaces, wide);
         if full.width() <= page.line_width() {
             page.table(&full);
             return page.into_text();
         }
 
-        let mut narrow = self.table_with(NARROW, WorkloadKind::singular, all_namespaces, wide);
-        if narrow.width() > line_width {
-            narrow = self.table_with(NARROW, WorkloadKind::short, all_namespaces, wide);
-        }
-        narrow.fit(line_width, &TRUNCATION_ORDER);
+        let mut narrow = self.table_with(NARROW, all_namespaces, wide);
+        narrow.fit(line_width, Spare { columns: &["CPU", "MEMORY"], prose: &["FINDING"] });
         page.table(&narrow);
         let used = if self.has_usage() { "used/" } else { "" };
-        page.line(&format!("CPU is {used}request, and MEMORY is {used}request/limit"));
+        if !narrow.has_dropped("CPU") {
+            page.line(&format!("CPU is {used}request, and MEMORY is {used}request/limit"));
+        } else if !narrow.has_dropped("MEMORY") {
+            page.line(&format!("MEMORY is {used}request/limit"));
+        }
         page.into_text()
     }
 
-    fn table_with(
-        &self,
-        headers: &'static [Column],
-        kind: fn(WorkloadKind) -> &'static str,
-        all_namespaces: bool,
-        wide: bool,
-    ) -> Table {
+    fn table_with(&self, headers: &'static [Column], all_namespaces: bool, wide: bool) -> Table {
         let has_usage = self.has_usage();
         let mut table = Table::new(headers, wide);
         for row in &self.rows {
@@ -164,7 +157,7 @@ impl Overview {
             table.row([
                 row.context.as_deref().unwrap_or("-").to_owned(),
                 if all_namespaces { row.workload.namespace.clone() } else { "-".to_owned() },
-                format!("{}/{}", kind(row.workload.kind), row.workload.name),
+                row.workload.to_string(),
                 format!("{}/{}", row.ready, row.replicas),
                 amounts_cell(ResourceKey::RequestsCpu, row.cpu.busiest, has_usage),
                 amounts_cell(ResourceKey::RequestsMemory, row.memory.busiest, has_usage),
@@ -181,14 +174,10 @@ impl Overview {
         for note in &self.notes {
             page.line(&text::sanitize(note));
         }
-        if self.order.is_none() && self.rows.len() > 1 {
-            let second = if self.has_usage() { "unused requests" } else { "requests" };
-            page.field("order", &format!("trouble first, then the largest {second}; see --sort-by"));
-        }
         let counts = ending.counts.iter().map(|count| format!("{count}; -o wide lists all"));
         page.messages("not shown", counts);
 
-        let in_trouble = self.rows.iter().filter(|row| row.is_in_trouble()).collect::<Vec<_>>();
+        let in_trouble = self.in_trouble().collect::<Vec<_>>();
         let unchecked = if self.lacks_throttling { "; throttling was not checked" } else { "" };
         let workloads = text::plural(self.rows.len(), "workload");
         let mut lines = vec![format!("{workloads}, {} in trouble{unchecked}", in_trouble.len())];

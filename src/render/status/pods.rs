@@ -10,7 +10,7 @@ use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodP
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::Status;
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 const COLUMNS: &[Column] = &[
@@ -111,7 +111,7 @@ pub(super) fn table(status: &Status, wide: bool, now: Timestamp, page: &mut Page
     for (likeness, alike) in groups.iter().take(shown) {
         add_rows(&mut table, likeness, alike, has_usage, now);
     }
-    table.fit(page.line_width(), &[(0, TruncateAt::Middle), (3, TruncateAt::End)]);
+    table.fit(page.line_width(), Spare { columns: &[], prose: &["LAST EXIT"] });
     page.table(&table);
 
     let hidden: usize = groups.values().skip(shown).map(Vec::len).sum();

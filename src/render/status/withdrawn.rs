@@ -7,7 +7,7 @@ use crate::core::model::resources::Slot;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::timeline::{Hold, HoldCause, Rejection, RejectionKind, ValueTimelines};
 use crate::render::rollout::change;
-use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 const COLUMNS: &[Column] = &[
@@ -86,8 +86,7 @@ pub(crate) fn table(
         ]);
     }
     if !wide {
-        // Truncate WITHDRAWN, then CHANGE.
-        table.fit(line_width, &[(4, TruncateAt::End), (1, TruncateAt::End)]);
+        table.fit(line_width, Spare { columns: &[], prose: &["WITHDRAWN", "CHANGE"] });
     }
     table.to_string()
 }

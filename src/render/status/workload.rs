@@ -54,7 +54,7 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     match &status.record.run {
         Some(run) if is_brief => page.field("run", &format!("{}: {}", run.started.run, state(view, run))),
         Some(run) => run_fields(view, run, &mut page),
-        None => page.field("run", "none: kapr has no record of a resize"),
+        None => {}
     }
     result_fields(status, &mut page);
     next_step_fields(view, &mut page);
@@ -227,7 +227,11 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
     let of_run = state_of_run(view, run);
     let present = if run.is_ended() { present_state(&view.status.final_check, run) } else { None };
     let findings = present.into_iter().chain(view.follow_up.and_then(followup::state)).collect::<Vec<_>>();
-    if findings.is_empty() { of_run } else { format!("{} now. The run ended as {of_run}", findings.join(", ")) }
+    if findings.is_empty() {
+        of_run
+    } else {
+        format!("{} now, although the run ended as {of_run}", findings.join(", "))
+    }
 }
 
 fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {

@@ -6,6 +6,7 @@ use std::fmt;
 use comfy_table::{ColumnConstraint, Width, presets};
 
 use super::text;
+use crate::core::model::workload::WorkloadKind;
 
 /// A table whose columns are shown according to their `ColumnVisibility`.
 #[derive(Clone)]
@@ -13,6 +14,8 @@ pub(crate) struct Table {
     columns: &'static [Column],
     wide: bool,
     rows: Vec<Vec<String>>,
+    /// The headers of the columns for which there is no room.
+    dropped: Vec<&'static str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,14 +47,6 @@ impl Column {
     }
 }
 
-/// Where to truncate a cell when the line is too wide.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum TruncateAt {
-    End,
-    /// For names, which differ in their suffix.
-    Middle,
-}
-
 pub(crate) const DETAIL_INDENT: &str = "  ";
 /// The spaces between columns.
 const GAP: u16 = 2;
@@ -60,12 +55,22 @@ const CHUNK_ROWS: usize = 256;
 /// The minimum useful cell width.
 const MIN_CELL_WIDTH: usize = 8;
 
+/// The columns whose cells are `TYPE/NAME`.
+const TYPED_NAMES: [&str; 2] = ["WORKLOAD", "OBJECT"];
+
+/// What a narrow table can give up, in order and by header. A name is never among it, because the next command needs it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Spare {
+    pub columns: &'static [&'static str],
+    pub prose: &'static [&'static str],
+}
+
 /// kubectl's placeholder for a missing value.
 const NONE: &str = "<none>";
 
 impl Table {
     pub(crate) fn new(columns: &'static [Column], wide: bool) -> Self {
-        Self { columns, wide, rows: Vec::new() }
+        Self { columns, wide, rows: Vec::new(), dropped: Vec::new() }
     }
 
     /// Adds a row with a cell for every column, including wide ones. Cells are sanitized, and empty ones become
@@ -82,28 +87,40 @@ impl Table {
         others.map(|other| self.column_width(other) + usize::from(GAP)).sum()
     }
 
-    /// Truncates the columns at the given indexes, in order, until the table fits in `line_width`. No cell shrinks
-    /// below `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
-    pub(crate) fn fit(&mut self, line_width: usize, truncations: &[(usize, TruncateAt)]) {
-        for (index, truncate_at) in truncations {
-            let visible = self.visible_indexes().collect::<Vec<_>>();
-            let widths = visible.iter().map(|column| self.column_width(*column)).collect::<Vec<_>>();
-            let gaps = usize::from(GAP) * widths.len().saturating_sub(1);
-            let excess = (widths.iter().sum::<usize>() + gaps).saturating_sub(line_width);
-            if excess == 0 {
-                break;
+    /// Shortens the kinds as kubectl does, then drops columns, and then shortens prose, until the table fits. If the names
+    /// are still too long, the terminal wraps the lines.
+    pub(crate) fn fit(&mut self, line_width: usize, spare: Spare) {
+        if self.width() <= line_width {
+            return;
+        }
+
+        for header in TYPED_NAMES {
+            self.change_cells(header, with_short_kind);
+        }
+        for header in spare.columns {
+            if self.width() > line_width {
+                self.dropped.push(header);
             }
-            let Some(position) = visible.iter().position(|column| column == index) else { continue };
-            let min_width = MIN_CELL_WIDTH.max(text::width(self.columns[*index].header));
-            let max_width = widths[position].saturating_sub(excess).max(min_width);
-            for row in &mut self.rows {
-                let cell = &row[*index];
-                let shorter = match truncate_at {
-                    TruncateAt::End => text::truncate(cell, max_width),
-                    TruncateAt::Middle => text::truncate_middle(cell, max_width),
-                };
-                row[*index] = shorter.into_owned();
-            }
+        }
+        for header in spare.prose {
+            let Some(index) = self.index_of(header) else { continue };
+            let room = line_width.saturating_sub(self.width_without(index)).max(MIN_CELL_WIDTH).max(header.len());
+            self.change_cells(header, |cell| text::truncate(cell, room).into_owned());
+        }
+    }
+
+    pub(crate) fn has_dropped(&self, header: &str) -> bool {
+        self.dropped.contains(&header)
+    }
+
+    fn index_of(&self, header: &str) -> Option<usize> {
+        self.visible_indexes().find(|index| self.columns[*index].header == header)
+    }
+
+    fn change_cells(&mut self, header: &str, change: impl Fn(&str) -> String) {
+        let Some(index) = self.index_of(header) else { return };
+        for row in &mut self.rows {
+            row[index] = change(&row[index]);
         }
     }
 
@@ -140,6 +157,7 @@ impl Table {
         let is_placeholder = |cell: &str| cell.chars().all(|c| matches!(c, '-' | ',' | ' '));
         let has_value = move |index: usize| self.rows.iter().any(|row| !is_placeholder(&row[index]));
         (0..self.columns.len()).filter(move |index| match self.columns[*index].visibility {
+            _ if self.has_dropped(self.columns[*index].header) => false,
             ColumnVisibility::Always => true,
             ColumnVisibility::Wide => self.wide,
             ColumnVisibility::NonEmpty => has_value(*index),
@@ -164,6 +182,11 @@ impl fmt::Display for Table {
         }
         Ok(())
     }
+}
+
+fn with_short_kind(cell: &str) -> String {
+    let parts = cell.split_once('/').and_then(|(kind, name)| WorkloadKind::parse(kind).zip(Some(name)));
+    parts.map_or_else(|| cell.to_owned(), |(kind, name)| format!("{}/{name}", kind.short()))
 }
 
 #[cfg(test)]
@@ -212,17 +235,41 @@ mod tests {
         assert_eq!(table(true).to_string(), want.concat());
     }
 
-    #[test]
-    fn cells_are_cut_to_the_width_in_the_order_given() {
-        let mut table = Table::new(COLUMNS, false);
-        table.row(["web-7d4b9c6f5-abcde".into(), String::new(), "Deferred".into(), "no room on the node".into()]);
-        table.fit(48, &[(3, TruncateAt::End), (0, TruncateAt::Middle)]);
-        assert_eq!(
-            table.to_string(),
-            "POD                  STATE     MESSAGE\nweb-7d4b9c6f5-abcde  Deferred  no room on the n…\n"
-        );
-        table.fit(36, &[(3, TruncateAt::End), (0, TruncateAt::Middle)]);
-        assert_eq!(table.to_string(), "POD               STATE     MESSAGE\nweb-7d4…f5-abcde  Deferred  no room…\n");
+    const FINDINGS: &[Column] =
+        &[Column::new("NAMESPACE"), Column::new("WORKLOAD"), Column::new("CPU"), Column::new("FINDING")];
+    const SPARE: Spare = Spare { columns: &["CPU"], prose: &["FINDING"] };
+
+    #[rstest::rstest]
+    #[case(52, "shop       deployment/web  10m  no room on the node")]
+    #[case(48, "shop       deploy/web  10m  no room on the node")]
+    #[case(44, "shop       deploy/web  no room on the node")]
+    #[case(36, "shop       deploy/web  no room on t…")]
+    fn a_narrow_table_gives_up_the_kind_then_columns_then_prose(#[case] width: usize, #[case] row: &str) {
+        let mut table = Table::new(FINDINGS, false);
+        table.row(["shop", "deployment/web", "10m", "no room on the node"].map(str::to_owned));
+        table.fit(width, SPARE);
+        assert_eq!(table.to_string().lines().last(), Some(row));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn each_row_has_its_whole_name(
+            rows in proptest::collection::vec(("[a-z]{1,30}", "[a-z-]{1,63}", "[A-Za-z ]{1,150}"), 1..8),
+            width in 60..=200_usize,
+        ) {
+            let mut table = Table::new(FINDINGS, false);
+            for (namespace, name, finding) in &rows {
+                table.row([namespace.clone(), format!("deployment/{name}"), "10m".to_owned(), finding.clone()]);
+            }
+            table.fit(width, SPARE);
+
+            let least_width = table.column_width(0) + table.column_width(1) + 4 + MIN_CELL_WIDTH;
+            for ((namespace, name, _), line) in rows.iter().zip(table.to_string().lines().skip(1)) {
+                let cells = line.split_whitespace().collect::<Vec<_>>();
+                assert_eq!((cells[0], cells[1].split_once('/').unwrap().1), (&**namespace, &**name));
+                assert!(text::width(line) <= width.max(least_width), "{line}");
+            }
+        }
     }
 
     #[test]

@@ -74,6 +74,10 @@ impl WorkloadUsage {
         self.timelines("").distinct_incidents()
     }
 
+    pub(crate) fn container_names(&self) -> impl Iterator<Item = &String> {
+        self.containers.keys()
+    }
+
     pub(crate) fn timelines(&self, container: &str) -> &Timelines {
         static NONE: Timelines = Timelines {
             hourly: BTreeMap::new(),

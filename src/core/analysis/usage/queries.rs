@@ -12,7 +12,7 @@ use super::period::{STEP, TimeRange, seconds, timestamp};
 use super::query_kind::{PodSeries, UsageQuery};
 use super::{STARTUP, Signal, UsageTarget};
 use crate::core::analysis::series::metric_names::{
-    CACHE, CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, THROTTLED_CFS_PERIODS,
+    ACTIVE_FILE, CACHE, CFS_PERIODS, CPU, CPU_WAITING, MEMORY, MEMORY_STALLED, THROTTLED_CFS_PERIODS,
 };
 use crate::core::analysis::series::pod_names::escape_regex;
 use crate::core::analysis::series::selector::{extra_matchers, label, quoted};
@@ -115,6 +115,10 @@ impl<'a> QueryWriter<'a> {
             }
             UsageQuery::CurrentSeries => self.select(MEMORY),
             UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, length)),
+            UsageQuery::UncachedNow => {
+                let [working_set, files] = [MEMORY, ACTIVE_FILE].map(|metric| self.merged(&self.select(metric)));
+                self.by_workload("max", &format!("{working_set} - {files}"))
+            }
             UsageQuery::CpuStartup => self.by_workload("max", &self.starting_cpu()),
             UsageQuery::Minutes(signal) => self.by_workload("max", &self.signal(*signal)),
             UsageQuery::ThrottledShare => self.by_workload("max", &self.throttled_share(length)),

@@ -68,6 +68,8 @@ pub(super) enum UsageQuery {
     CurrentSeries,
     /// The most page cache.
     PageCache,
+    /// The highest working set without its file pages. Unlike the RSS, that includes `tmpfs` and shared memory.
+    UncachedNow,
     /// The highest usage of a starting container, in each minute.
     CpuStartup,
     /// The highest pressure, throttling or usage of a pod, in each minute.
@@ -120,6 +122,7 @@ impl UsageQuery {
             | Self::MemorySamples { .. }
             | Self::CurrentSeries
             | Self::PageCache
+            | Self::UncachedNow
             | Self::ThrottledShare
             | Self::HasState
             | Self::LowestRestartCount
@@ -144,7 +147,7 @@ impl UsageQuery {
             Self::Minutes(Signal::CpuPressure) => CPU_WAITING,
             Self::Minutes(Signal::MemoryPressure) => MEMORY_STALLED,
             Self::Minutes(Signal::Throttling) | Self::ThrottledShare | Self::ThrottledLimit { .. } => CFS_PERIODS,
-            Self::MemorySamples { .. } | Self::CurrentSeries | Self::Minutes(_) => MEMORY,
+            Self::MemorySamples { .. } | Self::UncachedNow | Self::CurrentSeries | Self::Minutes(_) => MEMORY,
             Self::PageCache => CACHE,
             Self::HasChildKills | Self::ChildKills | Self::ChildOomLimit => OOM_EVENTS,
             Self::HasState

@@ -164,6 +164,10 @@ pub struct UsageSummary {
     pub knows_shared_memory: bool,
     /// The most page cache in the last six hours, including inactive pages, which the working set lacks.
     pub page_cache: Option<u64>,
+    /// The highest working set of a pod now, without its page cache. `None` under memory pressure, which shows that
+    /// the cache is needed too.
+    #[serde(skip)]
+    pub needed_memory_now: Option<u64>,
     /// The share of CFS periods that were throttled: the level of the pods' 95th percentiles.
     pub throttled_percent: Option<u64>,
     /// The highest share of a pod in the last hour. Measured only where the limit could be lowered.

@@ -37,6 +37,7 @@ pub enum Figure {
     CpuStartup,
     Throttling,
     ThrottlingNow,
+    NeededMemoryNow,
     Restarts,
     OomKills,
     ChildOomKills,
@@ -108,9 +109,16 @@ impl UsageTarget {
 
     /// Whether it is for `status --verify`.
     pub(super) fn has_only_timelines(&self) -> bool {
-        self.figures
-            .iter()
-            .all(|figure| matches!(figure, Figure::Timeline(_) | Figure::OomKills | Figure::ThrottlingNow))
+        self.figures.iter().all(|figure| {
+            matches!(
+                figure,
+                Figure::Timeline(_)
+                    | Figure::OomKills
+                    | Figure::ThrottlingNow
+                    | Figure::ChildOomKills
+                    | Figure::NeededMemoryNow
+            )
+        })
     }
 
     /// Adds what the risks of these values need, so that a plan finds the same ones as `recommend`.

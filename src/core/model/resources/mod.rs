@@ -105,10 +105,19 @@ impl ResourceKey {
         if self.is_cpu() { Millicores::new(value).rounded() } else { Bytes::new(value).rounded() }
     }
 
-    /// Formats two values for comparison: rounded, or exact if rounding would make them appear equal.
+    /// Formats two values for comparison, with enough digits to tell them apart.
     pub(crate) fn display_pair(self, first: u64, second: u64) -> (String, String) {
         let texts = (self.display(first), self.display(second));
-        if texts.0 == texts.1 && first != second { (self.exact(first), self.exact(second)) } else { texts }
+        if texts.0 != texts.1 || first == second {
+            return texts;
+        }
+
+        match first.abs_diff(second) {
+            _ if self.is_cpu() => (self.exact(first), self.exact(second)),
+            0..1024 => (format!("{first} bytes"), format!("{second} bytes")),
+            1024..0x10_0000 => (format!("{}Ki", first >> 10), format!("{}Ki", second >> 10)),
+            _ => (format!("{}Mi", first >> 20), format!("{}Mi", second >> 20)),
+        }
     }
 }
 

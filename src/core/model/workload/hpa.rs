@@ -23,6 +23,8 @@ pub struct Hpa {
     /// `behavior.scaleUp.tolerance`, in thousandths of the target.
     #[serde(skip)]
     pub scale_up_tolerance: Option<u64>,
+    #[serde(skip)]
+    pub scale_down_tolerance: Option<u64>,
     /// The current number of replicas.
     #[serde(rename = "pods")]
     pub replicas: u64,
@@ -180,6 +182,11 @@ impl Hpa {
         !self.targets.is_empty() || !self.average_values.is_empty()
     }
 
+    /// The share of the target below which pods are removed, in thousandths.
+    pub(crate) fn scale_down_share(&self) -> u64 {
+        1000_u64.saturating_sub(self.scale_down_tolerance.unwrap_or(TOLERANCE_PERCENT * 10))
+    }
+
     /// The usage of a pod above which pods are added.
     pub(crate) fn scale_up_threshold(&self, target: u64) -> u64 {
         let tolerance = self.scale_up_tolerance.unwrap_or(TOLERANCE_PERCENT * 10);
@@ -250,7 +257,9 @@ impl Hpa {
     fn desired_replicas(&self, target_percent: u64, used_percent: u64, before: u64, after: u64) -> u64 {
         let usage = u128::from(used_percent) * u128::from(before);
         let target = (u128::from(target_percent) * u128::from(after)).max(1);
-        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * u128::from(TOLERANCE_PERCENT);
+        let [low, high] =
+            [self.scale_down_share(), self.scale_up_threshold(1000)].map(|share| target.saturating_mul(share.into()));
+        let is_within_tolerance = (low..=high).contains(&usage.saturating_mul(1000));
         let current = u128::from(self.replicas);
         let desired = if is_within_tolerance { current } else { (current * usage).div_ceil(target) };
         u64::try_from(desired).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
@@ -403,5 +412,13 @@ mod tests {
         };
         assert_eq!(display(&excluded.values), want_excluded);
         assert_eq!(display(&recommended), want_remaining);
+    }
+
+    #[rstest]
+    #[case(None, 8)]
+    #[case(Some(300), 10)]
+    fn scaling_down_has_its_own_tolerance(#[case] scale_down_tolerance: Option<u64>, #[case] pods: u64) {
+        let hpa = Hpa { scale_down_tolerance, replicas: 10, max_replicas: 10, ..Hpa::default() };
+        assert_eq!(hpa.desired_replicas(50, 50, 80, 100), pods);
     }
 }

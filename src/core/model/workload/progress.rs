@@ -25,6 +25,8 @@ pub struct Progress {
     pub last_job: Option<Timestamp>,
     /// A `CronJob` does not keep its failed Jobs for long.
     pub deletes_failed_jobs: bool,
+    /// Under `concurrencyPolicy: Replace`, several Jobs in a row have not succeeded. Kubernetes keeps no trace of them.
+    pub replaces_unfinished_jobs: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

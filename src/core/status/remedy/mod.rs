@@ -153,6 +153,7 @@ impl<'a> Diagnosis<'a> {
                 self.pod_limit_raise(trouble, pod, container)
             }
             TroubleKind::OomKilled { limit: Some(_), .. }
+            | TroubleKind::WorkersOomKilled { .. }
             | TroubleKind::CpuAtLimit { .. }
             | TroubleKind::Throttled { .. } => {
                 self.deletion(pod).or_else(|| self.raise()).or_else(|| self.limit_range(trouble))
@@ -174,6 +175,7 @@ impl<'a> Diagnosis<'a> {
             | TroubleKind::NoPods
             | TroubleKind::MissingPods { .. }
             | TroubleKind::JobFailed { .. }
+            | TroubleKind::JobsReplaced
             | TroubleKind::HpaAtMaximum { .. } => Some(describe),
         }
     }

@@ -4,7 +4,7 @@
 //! judges those that exist, and `owner` those that are missing. Conditions and events then supply the cause.
 
 mod owner;
-mod pods;
+pub(super) mod pods;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use serde::Serialize;
 
 use super::reports::{Probe, Reports};
 use crate::core::base::time::elapsed;
-use crate::core::model::pod::PodView;
 use crate::core::model::pod::stalled_resize::Stall;
+use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::resources::{ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Record, RunSummary};
@@ -55,9 +55,16 @@ pub enum TroubleKind {
     Restarting {
         container: String,
     },
+    /// Processes were killed, and the container lives on. `limit` is in bytes.
+    WorkersOomKilled {
+        container: String,
+        limit: u64,
+    },
     JobFailed {
         job: String,
     },
+    /// A `CronJob` keeps replacing its Jobs before they finish.
+    JobsReplaced,
     Evicted,
     NotReady,
     /// It has replicas, but its controller has created no pod.
@@ -103,6 +110,8 @@ pub struct Trouble {
     /// It keeps a pod from being ready now.
     #[serde(skip)]
     is_ongoing: bool,
+    #[serde(skip)]
+    pub is_in_init_container: bool,
     /// The cut that has led to the limit that the container has reached.
     #[serde(skip)]
     pub cut: Option<Cut>,
@@ -131,6 +140,10 @@ pub(crate) struct Subject<'a> {
 }
 
 impl TroubleKind {
+    pub(crate) const fn is_trouble(&self) -> bool {
+        !matches!(self, Self::NoRequests { .. })
+    }
+
     /// Whether pods are failing or have failed. The other findings only say that they may.
     pub(crate) const fn is_failure(&self) -> bool {
         !matches!(
@@ -149,6 +162,7 @@ impl TroubleKind {
     pub(crate) fn reached_limit(&self) -> Option<Setting> {
         let (container, key, amount) = match self {
             Self::OomKilled { container, limit } => (container, ResourceKey::LimitsMemory, (*limit)?),
+            Self::WorkersOomKilled { container, limit } => (container, ResourceKey::LimitsMemory, *limit),
             Self::CpuAtLimit { container, limit } | Self::Throttled { container, limit, .. } => {
                 (container, ResourceKey::LimitsCpu, *limit)
             }
@@ -194,13 +208,26 @@ impl Subject<'_> {
             }
         }
 
+        // The counter of kills also has those that have ended the container.
+        let killed = by_kind
+            .keys()
+            .filter(|kind| matches!(kind, TroubleKind::OomKilled { .. }))
+            .map(TroubleKind::reached_limit)
+            .collect::<Vec<_>>();
+        by_kind.retain(|kind, _| {
+            !matches!(kind, TroubleKind::WorkersOomKilled { .. }) || !killed.contains(&kind.reached_limit())
+        });
+
         let mut troubles = Vec::new();
         for (kind, mut affected) in by_kind {
             affected.sort_unstable_by_key(|pod| &pod.name);
             let may_keep_down = kind.is_failure() || kind.reached_limit().is_some();
             let reached = kind.reached_limit();
             let causing_cuts = cuts.iter().filter(|cut| reached == Some(cut.setting()));
+            let container = kind.stopping_container().or(reached.as_ref().map(|limit| &limit.slot.container));
+            let view = container.and_then(|name| affected.first()?.containers.get(name));
             troubles.push(Trouble {
+                is_in_init_container: view.is_some_and(|view| view.role == ContainerRole::Init),
                 pods: affected.iter().map(|pod| pod.name.clone()).collect(),
                 cause: self.cause(&kind, &affected),
                 is_ongoing: may_keep_down && affected.iter().any(|pod| pod.is_live() && !pod.is_ready()),

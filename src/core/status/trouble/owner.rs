@@ -17,6 +17,7 @@ fn trouble(kind: TroubleKind, message: Option<String>) -> Trouble {
         cause: TroubleCause { message, ..TroubleCause::default() },
         is_ongoing,
         cut: None,
+        is_in_init_container: false,
     }
 }
 
@@ -29,6 +30,13 @@ impl Subject<'_> {
                 workload.reference.kind == WorkloadKind::CronJob || at.is_none() || self.is_within(RECENT, *at);
             troubles.extend(counts.then(|| trouble(TroubleKind::JobFailed { job: job.clone() }, Some(reason.clone()))));
         }
+        let is_replacing =
+            workload.progress.replaces_unfinished_jobs && workload.progress.job == Some(JobState::Active);
+        troubles.extend(
+            is_replacing
+                .then(|| trouble(TroubleKind::JobsReplaced, Some("none finishes before the next is due".to_owned()))),
+        );
+
         if let Some(hpa) = &self.reports.hpa {
             let kind = TroubleKind::HpaAtMaximum { hpa: hpa.name.clone(), max_replicas: hpa.max_replicas };
             troubles.push(trouble(kind, hpa.metric.clone()));

@@ -130,7 +130,15 @@ impl Subject<'_> {
             if let Some(limit) = reached_limit(view, ResourceKey::LimitsCpu) {
                 kinds.push(TroubleKind::CpuAtLimit { container: container.clone(), limit });
             }
-            if let Some(limit) = reached_limit(view, ResourceKey::LimitsMemory) {
+
+            let memory = self.reports.memory.get(&container).copied().unwrap_or_default();
+            let memory_limit = applied_resources(view).without_zero_limits().get(ResourceKey::LimitsMemory);
+            if let Some(limit) = memory_limit.filter(|_| memory.has_worker_kills) {
+                kinds.push(TroubleKind::WorkersOomKilled { container: container.clone(), limit });
+            }
+            if let Some(limit) =
+                reached_limit(view, ResourceKey::LimitsMemory).filter(|limit| !memory.has_room_below(*limit))
+            {
                 kinds.push(TroubleKind::MemoryNearLimit { container: container.clone(), limit });
             }
 
@@ -189,7 +197,7 @@ fn was_stopped(container: &ContainerView) -> bool {
 }
 
 /// The container's limit, if its usage is near it.
-fn reached_limit(container: &ContainerView, key: ResourceKey) -> Option<u64> {
+pub(crate) fn reached_limit(container: &ContainerView, key: ResourceKey) -> Option<u64> {
     let limit = applied_resources(container).without_zero_limits().get(key)?;
     is_near_limit(container.usage.get(key)?, limit).then_some(limit)
 }

@@ -21,6 +21,7 @@ use crate::core::analysis::usage::period::{STEP, TimeRange};
 use crate::core::analysis::usage::query_kind::{PodSeries, UsageQuery};
 use crate::core::analysis::usage::reading::{ByPod, Reading, map_pods};
 use crate::core::analysis::usage::recent::{Recent, held_levels};
+use crate::core::analysis::usage::timeline::Signal;
 use crate::core::analysis::usage::track::{Mean, Track};
 use crate::core::analysis::usage::{Figure, Patterns, Peak, RECENT, UsageSummary};
 
@@ -160,4 +161,10 @@ fn measure_without_cache(
 fn without_cache(working_set: f64, [rss, cache, active_file]: [Option<f64>; 3]) -> f64 {
     let Some(rss) = rss.filter(|rss| *rss > 0.0) else { return working_set };
     [cache, active_file].into_iter().flatten().map(|files| working_set - files).fold(rss, f64::max)
+}
+
+pub(super) fn needed_now(reading: &Reading<'_>) -> Option<u64> {
+    let range = reading.period.range();
+    let stalled_percent = reading.highest(UsageQuery::Minutes(Signal::MemoryPressure), range, 100.0);
+    reading.highest(UsageQuery::UncachedNow, range, 1.0).filter(|_| stalled_percent < Some(1))
 }

@@ -72,6 +72,9 @@ fn of_container(reading: &Reading<'_>) -> ContainerUsage {
     if reading.wants(Figure::ThrottlingNow) {
         usage.summary.throttled_percent_now = throttling::in_last_hour(reading);
     }
+    if reading.wants(Figure::NeededMemoryNow) {
+        usage.summary.needed_memory_now = memory::needed_now(reading);
+    }
     if !reading.wants(Figure::MemoryPeak) {
         return usage;
     }
