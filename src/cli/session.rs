@@ -66,7 +66,7 @@ pub struct Session {
     pub is_embedded: bool,
     query_permits: Arc<Semaphore>,
     prometheus: Arc<PrometheusClients>,
-    terminal: Terminal,
+    pub(crate) terminal: Terminal,
     /// Those of [`Self::warn_once`].
     given_warnings: Arc<Mutex<BTreeSet<String>>>,
 }

@@ -323,7 +323,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::Rollback(args) => Ok(rollback::run(args, &kube, &output).await?.exit()),
         Command::Abort(args) => Ok(abort::run(&args, &kube, &output).await?.exit()),
         Command::Adopt(args) => Ok(Box::pin(adopt::run(&args, &kube, &output)).await?.exit()),
-        Command::Evict(args) => Ok(Box::pin(evict::run(&args, &open("evict").await?)).await?.exit()),
+        Command::Evict(args) => Ok(Box::pin(evict::run(&args.normalized()?, &open("evict").await?)).await?.exit()),
         Command::Respond(args) => Box::pin(respond::run(&args, &kube, &open("respond").await?)).await,
         Command::Persist(args) => Ok(persist::run(&args, &open("persist").await?).await?.exit()),
         Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?, Session::mode_of(&output)).await,

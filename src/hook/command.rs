@@ -14,6 +14,7 @@ use super::group::ProcessGroup;
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
 use crate::core::eviction::respond::task::HookOutcome;
+use crate::core::eviction::responder_failure::failure_report;
 use crate::program;
 
 /// `EX_TEMPFAIL` from sysexits.h.
@@ -111,7 +112,7 @@ fn hook_result(status: std::io::Result<ExitStatus>, group: &ProcessGroup, last_s
         Ok(status) if group.was_killed(status) => (HookOutcome::Retry, format!("the command was killed: {status}")),
         Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
         Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
-        Ok(status) => (HookOutcome::Declined, format!("declined with {status}")),
+        Ok(status) => (HookOutcome::Declined, failure_report(status)),
         Err(error) => (HookOutcome::Retry, format!("cannot get the command's exit status: {error}")),
     };
     let message = last_stderr.map_or(summary.clone(), |last_stderr| format!("{summary}: {last_stderr}"));

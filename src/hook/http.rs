@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
 use crate::core::eviction::respond::task::HookOutcome;
+use crate::core::eviction::responder_failure::failure_report;
 use crate::http_client;
 
 #[derive(Debug, thiserror::Error)]
@@ -95,7 +96,7 @@ fn hook_result(status: StatusCode, last_line: Option<String>) -> HookResult {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
             (HookOutcome::Retry, format!("temporary failure ({status})"))
         }
-        status => (HookOutcome::Declined, format!("declined with {status}")),
+        status => (HookOutcome::Declined, failure_report(status)),
     };
     HookResult { outcome, message: last_line.map_or(summary.clone(), |last_line| format!("{summary}: {last_line}")) }
 }

@@ -6,6 +6,7 @@ use tokio::task::JoinHandle;
 
 use super::signals;
 use super::streams::{stderr_columns, write_stderr, write_stderr_verbatim};
+use super::terminal::Terminal;
 use crate::cli::environment::{self, Stream};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
@@ -39,10 +40,7 @@ fn ask(prompt: &Prompt) -> CommandResult<PromptAnswer> {
     super::progress::clear();
     let choices = if prompt.offers_verify() { "y/v/N" } else { "y/N" };
     write_stderr_verbatim(&format!("{}Continue? [{choices}] ", prompt.render(stderr_columns())));
-    let mut answer = String::new();
-    // The buffer holds one byte, so that the answers to later prompts stay in the stream.
-    BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
-    Ok(match answer.trim().to_ascii_lowercase().as_str() {
+    Ok(match read_answer()?.as_str() {
         "y" | "yes" => PromptAnswer::Yes,
         "v" | "verify" if prompt.offers_verify() => PromptAnswer::Verify,
         _ => {
@@ -73,4 +71,20 @@ pub(crate) async fn ask_interruptibly(prompt: impl Into<Prompt>) -> CommandResul
 
 pub(crate) fn can_prompt() -> bool {
     environment::is_terminal(Stream::Stdin) && environment::is_terminal(Stream::Stderr)
+}
+
+/// In lower case.
+fn read_answer() -> std::io::Result<String> {
+    let mut answer = String::new();
+    // The buffer holds one byte, so that the answers to later prompts stay in the stream.
+    BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
+    Ok(answer.trim().to_ascii_lowercase())
+}
+
+/// For a command that has begun its work, and handles signals itself. Its live view is hidden meanwhile.
+pub(crate) async fn confirm_midway(prompt: Prompt, terminal: &Terminal) -> bool {
+    let _hidden = terminal.suspend();
+    write_stderr_verbatim(&format!("{}Continue? [y/N] ", prompt.render(stderr_columns())));
+    let answer = tokio::task::spawn_blocking(environment::inherit(read_answer)).await;
+    matches!(answer, Ok(Ok(answer)) if answer == "y" || answer == "yes")
 }

@@ -17,6 +17,7 @@ use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::Spec;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::creation::CreationFailure;
+use crate::core::eviction::surge::pins::{NodePin, is_closed};
 use crate::core::eviction::surge::route::{PlacementRule, RuleKind, SurgeFacts};
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::model::workload::WorkloadRef;
@@ -139,6 +140,22 @@ impl SurgeReader {
             ..SurgeFacts::default()
         })
     }
+    /// The nodes to which a pod spec is pinned, if all are cordoned or being emptied. An unreadable node may take pods.
+    pub(crate) async fn closed_pins(&self, spec: &Value, emptied: &[String]) -> Option<Vec<String>> {
+        let pins = NodePin::all_of(spec)?;
+        for pin in pins.iter().filter(|pin| !emptied.contains(&pin.name)) {
+            let selector = format!("{}={}", pin.key, pin.name);
+            let all = ListParams::default();
+            let selected = if pin.is_label() { all.labels(&selector) } else { all.fields(&selector) };
+            let nodes =
+                list_items(send_json_opt(&self.client, Request::new("/api/v1/nodes").list(&selected)).await.ok()?);
+            if !nodes.iter().all(|node| is_closed(node, emptied)) {
+                return None;
+            }
+        }
+        Some(pins.into_iter().map(|pin| pin.name).collect())
+    }
+
     /// The required rules of a pod spec that count a detached pod with these labels.
     fn placement_rules(
         &self,

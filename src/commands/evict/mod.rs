@@ -5,10 +5,13 @@ mod cleanup;
 mod dry_run;
 mod loss_warnings;
 mod node;
+mod operands;
 mod plan;
+mod responders;
 mod selection;
 mod surge;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -52,11 +55,11 @@ const MAX_PROMPT_NAMES: usize = 10;
 pub struct EvictArgs {
     /// Pods to evict, or whole workloads
     ///
-    /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME….
+    /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME…. A bare name is a pod, and node/NAME means --node NAME.
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::cli::args::candidates::pods))]
     pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = crate::cli::args::selector::parse_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR",  value_parser = crate::cli::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// Evict the pods of these cordoned nodes
     ///
@@ -95,6 +98,14 @@ pub struct EvictArgs {
     /// or with --node to each. With --surge, it also bounds the extra pods.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
+    /// Whether the other pods of a workload follow after a responder has failed
+    ///
+    /// With stop, they stay, and the exit code is 8. By default, kapr asks, and with --yes it continues.
+    #[arg(long, value_name = "ACTION", value_enum, hide_short_help = true)]
+    pub on_responder_failure: Option<responders::FailureFlag>,
+    /// Leave out the pods of daemon sets, as --node always does
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
+    pub ignore_daemonsets: Option<bool>,
     /// Withdraw pending evictions after this long
     #[arg(long, value_name = "DURATION", value_parser = crate::core::record::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
@@ -189,7 +200,11 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
         ""
     };
     let surge = (moved > 0).then(|| format!("the replacement starts first for {}{fallback}", plural(moved, "pod")));
-    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).fields("surge", surge).fields("stay", stay)
+    Prompt::new(title)
+        .field("pods", list(names, MAX_PROMPT_NAMES))
+        .fields("order", responders::prompt_lines(plans))
+        .fields("surge", surge)
+        .fields("stay", stay)
 }
 
 async fn execute(
@@ -201,6 +216,7 @@ async fn execute(
     let screen = session.screen(reporter);
     let second_signal_message = second_signal_message(args, session, &plans);
     let clock = session.server_clock();
+    let terminal = Arc::new(tokio::sync::Mutex::new(session.terminal.clone()));
     let (mut evictions, mut stop_senders) = (Vec::new(), Vec::new());
     for NamespacePlan { namespace, resolved, selected } in plans {
         let (stop_sender, stops) = mpsc::unbounded_channel();
@@ -216,6 +232,7 @@ async fn execute(
             expected: selected.expected,
             nodes: args.nodes(),
             surge: selected.surge,
+            on_responder_failure: responders::on_failure(args, Arc::clone(&terminal)),
             refused: selected.refused,
             mode: resolved.mode,
             fallback: resolved.fallback,

@@ -42,7 +42,11 @@ pub(super) async fn plan(
 
     let namespace = selection::namespace(args, &session.connection.namespace)?;
     let resolved = resolve_mode(args.mode, session, lifecycle, &namespace).await?;
-    let selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
+    let mut selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
+    if args.ignore_daemonsets == Some(true) {
+        selected.leave_out_daemon_sets();
+    }
+
     let mut plan = NamespacePlan { namespace, resolved, selected };
     plan.add_moves(args, session).await?;
     plan.add_warnings(args, session, lifecycle).await;
@@ -120,6 +124,7 @@ impl NamespacePlan {
         let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
         let mut warnings = refusals(selected);
         warnings.extend(without_surge(selected));
+        warnings.extend(surge::new_node_warning(args, session, lifecycle, selected).await);
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
             let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
             warnings

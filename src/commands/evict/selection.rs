@@ -64,6 +64,15 @@ impl SelectedPods {
         self.surge.as_ref()?.routes.get(&pod.target.uid)
     }
 
+    pub(super) fn leave_out_daemon_sets(&mut self) {
+        let of_daemon_sets = self.pods.extract_if(
+            ..,
+            |pod| matches!(&pod.controller, Some(ControllerRef::Workload(workload)) if workload.kind.runs_per_node()),
+        );
+        let left_out = of_daemon_sets.map(|pod| pod.target).collect::<BTreeSet<_>>();
+        self.targets.retain(|target| !left_out.contains(target));
+    }
+
     /// Adds another selection. A pod that both have is evicted once.
     fn merge(mut self, other: Self) -> Self {
         let known = self.targets.iter().cloned().collect::<BTreeSet<_>>();

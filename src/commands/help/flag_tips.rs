@@ -7,6 +7,17 @@ use clap::error::{ContextKind, ContextValue};
 fn tip(command: &str, flag: &str) -> Option<&'static str> {
     Some(match (command, flag) {
         ("undo" | "rollback", "--to-revision") => "kapr counts runs: use `kubectl kapr rollback TYPE/NAME --to-run N`",
+        ("evict", "--force") => "a pod without a controller stays on its node, unless you also name it as pod/NAME",
+        ("evict", "--delete-emptydir-data" | "--delete-local-data") => {
+            "omit it: kapr evicts pods with emptyDir volumes, and warns about them first"
+        }
+        ("evict", "--grace-period") => "omit it: each pod gets its own terminationGracePeriodSeconds",
+        ("evict", "--disable-eviction") => {
+            "kapr always respects disruption budgets; --mode api skips only the responders"
+        }
+        ("evict", "--pod-selector") => "use -l, which selects pods, also with --node",
+        ("evict", "--skip-wait-for-delete-timeout") => "kapr waits for terminating pods; --timeout limits that wait",
+        ("evict", "--chunk-size") => "omit it: kapr chooses the size of its lists",
         _ => return None,
     })
 }

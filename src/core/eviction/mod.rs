@@ -37,6 +37,7 @@ pub mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;
 pub mod respond;
+pub mod responder_failure;
 pub(crate) mod selection;
 pub(crate) mod status;
 pub mod surge;

@@ -9,6 +9,7 @@ use super::mode::Mode;
 use super::objects::ResponderView;
 use super::pod_state::PodState;
 use crate::core::base::exit::Exit;
+use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::model::pod::PodUid;
 use crate::core::model::suggestion::Suggestion;
 
@@ -98,7 +99,7 @@ pub struct EvictResult {
     /// Those of `--node`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// The commands for the pods that a required surge has left.
+    /// The commands for the pods that a surge or a failed responder has left.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<Suggestion>,
 }
@@ -123,9 +124,11 @@ pub struct PodResult {
     pub node: Option<Arc<str>>,
     #[serde(flatten)]
     pub outcome: PodEvictionOutcome,
-    /// The pod's own responders. The API has no state for a failure: only the message tells it from a success.
+    /// The pod's own responders.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub responders: Vec<ResponderView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub responder_failure: Option<ResponderFailure>,
     /// `--surge=preferred` has left it, because no replacement can be created.
     #[serde(skip)]
     pub is_irreplaceable: bool,
@@ -139,7 +142,9 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
         0 if !pods.iter().any(|pod| pod.outcome.is_terminating()) => Outcome::NotEvicted,
         _ => Outcome::PartlyEvicted,
     };
+    let has_stopped = pods.iter().flat_map(|pod| &pod.responder_failure).any(|failure| failure.stops_workload);
     let exit = match (outcome, stopped) {
+        (Outcome::Evicted, _) if has_stopped => Exit::PartiallyDone,
         (Outcome::Evicted, Some(EvictStopReason::OffTarget { .. })) => Exit::PartiallyDone,
         (Outcome::Evicted, _) => Exit::Done,
         (_, Some(EvictStopReason::Interrupted { signal })) => Exit::from_signal(*signal),
@@ -152,6 +157,10 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
 }
 
 impl EvictResult {
+    pub(crate) fn responder_failures(&self) -> impl Iterator<Item = &ResponderFailure> {
+        self.pods.iter().flat_map(|pod| &pod.responder_failure)
+    }
+
     /// The result of two namespaces together. A signal or `--timeout` outweighs what has stopped only one of them.
     pub(crate) fn merged(mut self, other: Self) -> Self {
         let is_local = |stop: &EvictStopReason| {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
 
@@ -54,6 +56,16 @@ pub struct SurgePlan {
     pub(crate) router: Arc<router::Router>,
 }
 
+/// Asks whether these pods follow, although a responder has failed for another one.
+pub type FailureQuestion = Box<dyn Fn(ResponderFailure, Vec<Box<str>>) -> BoxFuture<'static, bool> + Send + Sync>;
+
+/// What becomes of the other pods of a workload after a responder has failed.
+pub enum OnResponderFailure {
+    Continue,
+    Stop,
+    Ask(FailureQuestion),
+}
+
 /// The pods to evict, and how.
 pub struct EvictionSpec {
     /// In eviction order.
@@ -68,6 +80,7 @@ pub struct EvictionSpec {
     /// The nodes that are being emptied. If there are any, `max_unavailable` applies to each workload.
     pub nodes: Vec<String>,
     pub surge: Option<SurgePlan>,
+    pub on_responder_failure: OnResponderFailure,
     /// The targets that are left alone, with the reason.
     pub refused: BTreeMap<PodUid, String>,
     /// When to withdraw the evictions that have not finished.

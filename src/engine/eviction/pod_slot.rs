@@ -10,10 +10,12 @@ use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::cache::EvictionObservation;
 use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::mode::Mode;
+use crate::core::eviction::objects::{ControllerRef, TargetPod};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
+use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::eviction::surge::PodMove;
 
 /// Backoff after a failed write.
@@ -49,6 +51,9 @@ pub(super) struct PodSlot {
     /// When the PDBs were last requested.
     pub budgets_polled_at: Option<Timestamp>,
     pub last_event: Option<PodEvent>,
+    /// Kept after the pod is gone. `None` until it has been seen.
+    pub workload: Option<Scope>,
+    pub responder_failure: Option<ResponderFailure>,
 }
 
 impl PodSlot {
@@ -67,6 +72,8 @@ impl PodSlot {
             budgets: Vec::new(),
             budgets_polled_at: None,
             last_event: None,
+            workload: None,
+            responder_failure: None,
         }
     }
 
@@ -150,6 +157,7 @@ impl PodSlot {
         let responders = responders.filter(|responder| &*responder.name != EVICTOR).cloned().collect();
         PodResult {
             is_irreplaceable: false,
+            responder_failure: self.responder_failure.clone(),
             namespace: None,
             name,
             uid,
@@ -157,5 +165,21 @@ impl PodSlot {
             outcome,
             responders,
         }
+    }
+}
+
+/// The pods that share one `--max-unavailable`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scope {
+    All,
+    Workload(ControllerRef),
+    /// By the UID of an owner that keeps no replicas, such as a Job. The pods without an owner share one.
+    OtherOwner(Option<String>),
+}
+
+impl Scope {
+    pub(super) fn workload_of(pod: &TargetPod) -> Self {
+        let other_owner = pod.direct_controller_uid.as_deref().map(str::to_owned);
+        pod.controller.clone().map_or(Self::OtherOwner(other_owner), Self::Workload)
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Router {
     pub(crate) store: KubeStore,
     pub(crate) namespace: String,
     pub(crate) policy: SurgePolicy,
-    pub(crate) empties_nodes: bool,
+    pub(crate) emptied_nodes: Vec<String>,
     pub(crate) lists: Mutex<Option<Lists>>,
 }
 
@@ -69,7 +69,8 @@ impl Router {
         let id = DeploymentId { name: workload.name.clone(), uid };
         let mut facts = SurgeFacts {
             active_run: stored.record.active().map(|run| run.started.run),
-            is_node_emptied: self.empties_nodes,
+            is_node_emptied: !self.emptied_nodes.is_empty(),
+            closed_pins: reader.closed_pins(&deployment["spec"]["template"]["spec"], &self.emptied_nodes).await,
             ..reader.facts(workload, &deployment, pod).await?
         };
         if let Some(lifecycle) = admission {

@@ -51,6 +51,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 tokio::select! { () = tokio::time::sleep(DISCOVERY_RETRY) => {}, _ = stops.recv() => return }
             };
             let spec = EvictionSpec {
+                on_responder_failure: super::OnResponderFailure::Continue,
                 targets: vec![target],
                 // Do not start in drive mode: its permissions are needed only if no controller responds.
                 mode: Mode::detect(is_served),

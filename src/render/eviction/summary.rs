@@ -55,7 +55,13 @@ impl Summary {
 
     fn render(&self, at: Timestamp, result: &EvictResult) -> String {
         let (symbol, style) = match result.outcome {
-            Outcome::Evicted if result.warnings.is_empty() && result.exit_code == 0 => (GOOD, TextStyle::Good),
+            Outcome::Evicted
+                if result.warnings.is_empty()
+                    && result.exit_code == 0
+                    && result.responder_failures().next().is_none() =>
+            {
+                (GOOD, TextStyle::Good)
+            }
             Outcome::Evicted | Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
             Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
@@ -73,7 +79,7 @@ impl Summary {
         }
         let mut pods = result.pods.iter().collect::<Vec<_>>();
         if pods.len() > MAX_PODS {
-            pods.sort_by_key(|pod| pod.outcome.is_evicted());
+            pods.sort_by_key(|pod| (pod.responder_failure.is_none(), pod.outcome.is_evicted()));
         }
         for (index, pod) in pods.into_iter().take(MAX_PODS).enumerate() {
             let responder_note = self
@@ -157,8 +163,18 @@ fn responder_line(responder: &ResponderView) -> Option<Line> {
     Some(field("", format!("  {}: {}", text::sanitize(&responder.name), text::sanitize(result))))
 }
 
-/// How many pods were evicted, and why the command stopped early. A terminating pod counts as evicted.
 pub(super) fn headline(result: &EvictResult) -> String {
+    let mut failures = result.responder_failures();
+    let Some(first) = failures.next() else { return counts(result) };
+    let more = match failures.count() {
+        0 => String::new(),
+        count => format!("; a responder also failed for {}", text::plural(count, "other pod")),
+    };
+    format!("{}, but {}{more}", counts(result), text::sanitize(&first.to_string()))
+}
+
+/// How many pods were evicted, and why the command stopped early. A terminating pod counts as evicted.
+fn counts(result: &EvictResult) -> String {
     let total = result.pods.len();
     let terminating = result.pods.iter().filter(|pod| pod.outcome.is_terminating()).count();
     let evicted = terminating + result.pods.iter().filter(|pod| pod.outcome.is_evicted()).count();

@@ -99,6 +99,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         pods: pods
             .map(|(name, outcome)| PodResult {
                 is_irreplaceable: false,
+                responder_failure: None,
                 namespace: None,
                 name: name.into(),
                 uid: PodUid::new(name),
@@ -220,6 +221,7 @@ fn an_unresponsive_responder_is_reported() {
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult {
             is_irreplaceable: false,
+            responder_failure: None,
             namespace: None,
             name: "db-0".into(),
             uid: PodUid::new("db-0"),

@@ -12,6 +12,7 @@ use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::layout::wrap_with_symbol;
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -170,7 +171,7 @@ impl LiveView for Tree {
         let mut lines = self.header_lines(*started_at, started, now);
         let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
-            footer.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
+            footer.extend(wrap_with_symbol("⚠", TextStyle::Attention, notice, columns, height / 4 + 1));
         }
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.pods.values().collect::<Vec<_>>();

@@ -305,7 +305,7 @@ fn pod_line(row: &Row, branch: &'static str, columns: ColumnWidths, now: Timesta
 }
 
 /// A symbol and a message, wrapped and truncated to at most `max_lines` lines.
-fn wrap_with_symbol(
+pub(crate) fn wrap_with_symbol(
     symbol: &'static str,
     style: TextStyle,
     message: &str,

@@ -106,6 +106,7 @@ pub async fn run_evictions_until_stopped<L: Lifecycle + Sync>(
     let operator = "ann@laptop".to_owned();
     let runner = EvictionRunner { lifecycle, clock, namespace: namespace.to_owned(), operator, context: None };
     let spec = EvictionSpec {
+        on_responder_failure: kapr::engine::eviction::OnResponderFailure::Continue,
         targets: targets.to_vec(),
         mode,
         fallback: Ok(()),

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use crate::core::base::backoff::Backoff;
 use crate::core::base::time::{after, elapsed};
 use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
+use crate::core::eviction::responder_failure::is_failure_report;
 use crate::core::eviction::write::ResponderReport;
 
 /// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
@@ -241,7 +242,7 @@ impl ResponderTask {
         if outcome != HookOutcome::Done {
             message.clone_into(&mut self.message);
             self.is_message_from_hook = false;
-        } else if !self.is_message_from_hook {
+        } else if !self.is_message_from_hook || is_failure_report(&self.message) {
             "done".clone_into(&mut self.message);
         }
     }

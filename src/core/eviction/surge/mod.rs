@@ -11,6 +11,8 @@
 
 pub(crate) mod creation;
 pub mod detachment;
+mod node_wait;
+pub(crate) mod pins;
 pub(crate) mod route;
 
 use std::time::Duration;
@@ -107,6 +109,7 @@ pub(crate) struct PodMove {
     was_detached: bool,
     plan: MovePlan,
     creation: CreationWatch,
+    pub node_wait: node_wait::NodeWait,
     /// [`Replicas::live`] before this process detached the pod.
     pods_before: Option<usize>,
     has_replacement: bool,
@@ -194,6 +197,7 @@ impl PodMove {
             was_detached: false,
             plan: MovePlan::Unconfirmed,
             creation: CreationWatch::default(),
+            node_wait: node_wait::NodeWait::default(),
             pods_before: None,
             has_replacement: false,
             may_block_owner: true,
@@ -225,7 +229,7 @@ impl PodMove {
     }
 
     pub(crate) fn has_found_no_node(&self) -> bool {
-        self.plan == MovePlan::NoNode
+        self.plan == MovePlan::NoNode || self.node_wait.is_waiting()
     }
 
     pub(crate) fn is_irreplaceable(&self) -> bool {
@@ -252,8 +256,8 @@ impl PodMove {
         None
     }
 
-    pub(crate) const fn requeue_at(&self) -> Option<Timestamp> {
-        self.creation.next_check
+    pub(crate) fn requeue_at(&self) -> Option<Timestamp> {
+        self.creation.next_check.into_iter().chain(self.node_wait.report_at()).min()
     }
 
     pub(crate) fn extra_pod(&self, eviction: &PodEviction) -> ExtraPods {
@@ -363,6 +367,9 @@ impl PodMove {
         }
 
         let is_replaced = replicas.have_replaced(detachment);
+        if is_queued {
+            self.node_wait.observe(replicas.is_unschedulable && !is_replaced, now);
+        }
         match eviction.desired {
             DesiredEviction::Queued if is_replaced => return MoveStep::Evict,
             DesiredEviction::Queued if self.plan == MovePlan::PlainEviction => {

@@ -16,7 +16,7 @@ use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::detachment::DeploymentId;
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 
-const HOSTNAME: &str = "kubernetes.io/hostname";
+pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// What becomes of a pod that cannot surge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -92,6 +92,8 @@ pub(crate) struct SurgeFacts {
     pub rules: Vec<PlacementRule>,
     /// Its node takes no new pod.
     pub is_node_emptied: bool,
+    /// The nodes to which it is pinned by name, if none of them takes a new pod.
+    pub closed_pins: Option<Vec<String>>,
     /// The answer to a dry run of the write that detaches it, if that was sent and rejected.
     pub rejection: Option<String>,
 }
@@ -148,6 +150,9 @@ impl SurgeFacts {
         }
         if let Some(run) = self.active_run {
             return Some(format!("run {run} is in progress on its workload"));
+        }
+        if let Some(nodes) = &self.closed_pins {
+            return Some(format!("it is pinned to {}, where no new pod may start", nodes.join(" and ")));
         }
         self.claims.iter().find_map(exclusive_claim).or_else(|| self.blocking_budget())
     }

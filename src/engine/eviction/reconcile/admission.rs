@@ -12,20 +12,12 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::ControllerRef;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::model::pod::PodUid;
-use crate::engine::eviction::pod_slot::PodSlot;
-
-/// The pods that share one `--max-unavailable`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
-    All,
-    Workload(ControllerRef),
-    /// By the UID of an owner that keeps no replicas, such as a Job. The pods without an owner share one.
-    OtherOwner(Option<String>),
-}
+use crate::engine::eviction::pod_slot::{PodSlot, Scope};
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
     pub(super) fn start_evictions(&mut self) -> bool {
+        self.react_to_failures();
         let has_queued =
             self.pods.values().any(|slot| !slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued);
         if !has_queued || self.stopped.is_some() || !self.knows_desired_replicas() {
@@ -50,6 +42,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let mut queued = queued.collect::<Vec<_>>();
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
+        queued.retain(|(_, uid)| !self.awaits_answer(uid));
         for (has_request, uid) in queued {
             let unavailable = by_scope.entry(self.scope_of(&uid)).or_insert_with_key(|scope| {
                 self.unavailable_beside(&uid, evicting_by_scope.get(scope).into_iter().flatten())

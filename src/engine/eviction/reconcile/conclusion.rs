@@ -33,7 +33,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             pods,
             warnings,
             nodes: self.spec.nodes.clone(),
-            next: Vec::from_iter(self.eviction_of_left_pods()),
+            next: self.eviction_of_left_pods().into_iter().chain(self.eviction_of_spared_pods()).collect(),
         };
         self.emit(&Event::Result(Box::new(result.clone())));
         result

@@ -4,6 +4,7 @@ mod admission;
 mod conclusion;
 mod owners;
 mod polling;
+mod responder_failures;
 mod surge;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use self::polling::{ApiResponse, ReplicaPoll};
-use super::pod_slot::PodSlot;
+use super::pod_slot::{PodSlot, Scope};
 use super::watches::Watches;
 use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec, FORBIDDEN_GRACE};
 use crate::cluster::WatchEvent;
@@ -33,6 +34,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, PodEvictionOutcome};
 use crate::core::eviction::requester::{DesiredEviction, PodEviction};
+use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::Route;
@@ -60,6 +62,7 @@ struct EvictionLoop<'a, L> {
     budgets_due: Option<Timestamp>,
     replica_poll: ReplicaPoll,
     is_disconnected: bool,
+    failures: responder_failures::Reactions,
     /// Other pods of the selected workloads on the node that is being emptied.
     arrivals: BTreeSet<Target>,
     /// For each pod that was to surge and is evicted without, the warning that says why.
@@ -118,6 +121,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             budgets_due: None,
             replica_poll: ReplicaPoll::default(),
             is_disconnected: false,
+            failures: responder_failures::Reactions::default(),
             arrivals: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
             stopped: None,
@@ -232,6 +236,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         while self.start_evictions() {
             self.reconcile_due(now);
         }
+        self.report_missing_nodes(now);
         self.poll_budgets(now);
         self.poll_desired_replicas(now);
     }
@@ -270,6 +275,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last_event.as_ref());
             let event = slot.with_move(event, replicas.as_ref());
             if slot.last_event.as_ref() != Some(&event) {
+                if slot.responder_failure.is_none()
+                    && let Some(failure) = ResponderFailure::of(&event)
+                {
+                    slot.responder_failure = Some(failure);
+                    self.failures.new.push(uid.clone());
+                }
                 slot.last_event = Some(event.clone());
                 (self.on_event)(now, &Event::Pod(Box::new(event)));
             }
@@ -394,6 +405,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             return;
         };
+        slot.workload.get_or_insert_with(|| Scope::workload_of(&pod));
         // It may be the only ready pod, so its move is finished with or without `--surge`.
         if let Some(detachment) = &pod.detachment
             && self.spec.max_unavailable.is_some()

@@ -203,6 +203,24 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
+    pub(super) fn report_missing_nodes(&mut self, now: Timestamp) {
+        let mut waiting = Vec::new();
+        for slot in self.pods.values_mut() {
+            let is_due = slot.pod_move.as_mut().is_some_and(|pod_move| pod_move.node_wait.take_report(now));
+            if is_due && slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued {
+                waiting.push(slot.eviction.target.name.clone());
+            }
+        }
+
+        if !waiting.is_empty()
+            && let Some(evict) = self.eviction_of_left_pods()
+        {
+            let names = waiting.join(", ");
+            let advice = format!("to finish without a surge, press Ctrl-C and run: {}", evict.to_data());
+            self.notice(Level::Warning, format!("no node takes the replacement of {names}; {advice}"));
+        }
+    }
+
     /// The command for the pods that stay because they, or others of their Deployment, could not surge.
     pub(super) fn eviction_of_left_pods(&self) -> Option<Suggestion> {
         let routes = &self.spec.surge.as_ref()?.routes;

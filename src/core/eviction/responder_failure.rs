@@ -1,0 +1,81 @@
+//! Whether a responder has failed.
+//!
+//! The API has a state for a silent responder, but none for a failed one. `kapr respond` therefore completes with a
+//! message of the form `declined with STATUS`, where the status is that of a process or of an HTTP response. The writer
+//! and the reader may be different versions, so this form must not change.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::event::PodEvent;
+use super::pod_state::PodState;
+use crate::core::eviction::objects::ResponderState;
+use crate::core::eviction::order::EVICTOR;
+
+const PREFIX: &str = "declined with ";
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ResponderFailure {
+    pub pod: Box<str>,
+    pub responder: Box<str>,
+    pub message: Box<str>,
+    /// No further pod of its workload is evicted.
+    #[serde(skip)]
+    pub stops_workload: bool,
+}
+
+pub(crate) fn failure_report(status: impl fmt::Display) -> String {
+    format!("{PREFIX}{status}")
+}
+
+pub(crate) fn is_failure_report(message: &str) -> bool {
+    let Some(status) = message.strip_prefix(PREFIX) else { return false };
+    let is_of_process = status.starts_with("exit ") || status.starts_with("signal: ");
+    is_of_process || status.bytes().take_while(u8::is_ascii_digit).count() == 3
+}
+
+impl ResponderFailure {
+    /// The first among the pod's own responders.
+    pub(crate) fn of(pod: &PodEvent) -> Option<Self> {
+        // Until a responder is active, the status may be that of an earlier eviction.
+        if matches!(
+            pod.state,
+            PodState::Queued | PodState::Replacing | PodState::Requested | PodState::Withdrawing | PodState::Stays
+        ) {
+            return None;
+        }
+
+        pod.responders.iter().filter(|responder| &*responder.name != EVICTOR).find_map(|responder| {
+            let message = match responder.state {
+                ResponderState::Interrupted => "interrupted before it completed".into(),
+                ResponderState::Completed if is_failure_report(&responder.message) => responder.message.clone(),
+                ResponderState::Inactive
+                | ResponderState::Active
+                | ResponderState::Canceled
+                | ResponderState::Completed => return None,
+            };
+            Some(Self { pod: pod.name.clone(), responder: responder.name.clone(), message, stops_workload: false })
+        })
+    }
+}
+
+impl fmt::Display for ResponderFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} failed for {}: {}", self.responder, self.pod, self.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[rstest::rstest]
+    #[case("declined with exit status: 1: disk full", true)]
+    #[case("declined with exit code: 1", true)]
+    #[case("declined with signal: 11 (SIGSEGV)", true)]
+    #[case("declined with 500 Internal Server Error", true)]
+    #[case("declined with nothing to move", false)]
+    #[case("done", false)]
+    fn the_reports_of_released_responders_are_read(#[case] message: &str, #[case] expected: bool) {
+        assert_eq!(super::is_failure_report(message), expected);
+    }
+}

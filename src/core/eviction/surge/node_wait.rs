@@ -1,0 +1,37 @@
+//! The wait of a replacement that the scheduler finds no node for.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::core::base::time::after;
+
+/// After this time, the user learns how to do without a new node.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeWait {
+    since: Option<Timestamp>,
+    is_reported: bool,
+}
+
+impl NodeWait {
+    pub(super) fn observe(&mut self, is_unschedulable: bool, now: Timestamp) {
+        self.since = is_unschedulable.then(|| self.since.unwrap_or(now));
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.since.is_some()
+    }
+
+    pub(super) fn report_at(&self) -> Option<Timestamp> {
+        self.since.filter(|_| !self.is_reported).map(|since| after(since, PATIENCE))
+    }
+
+    /// True once.
+    pub(crate) fn take_report(&mut self, now: Timestamp) -> bool {
+        let is_due = self.report_at().is_some_and(|at| at <= now);
+        self.is_reported |= is_due;
+        is_due
+    }
+}
