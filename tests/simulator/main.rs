@@ -14,6 +14,7 @@ mod command_line;
 mod daemon_sets;
 #[cfg(test)]
 mod detection;
+mod drain;
 #[cfg(test)]
 #[path = "../it/support/effort.rs"]
 mod effort;
@@ -30,6 +31,7 @@ mod followup;
 #[cfg(test)]
 mod generator;
 #[cfg(test)]
+mod habits;
 mod harm;
 #[cfg(test)]
 mod holds;
