@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::withdrawn::{self, Liftable};
 use crate::core::model::recommendation::revision::SHORT_LENGTH;
+use crate::core::model::resources::restrict_to_keys;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Approval, Denial, Record, RunSummary, StepRecord};
 use crate::core::status::history::HistoryEntry;
@@ -86,11 +87,19 @@ fn render_rows<'a>(
             started.run.to_string(),
             started.revision.to_string(),
             if wide { entry.state } else { wording::state_label(entry) }.to_owned(),
-            change::cell(&started.target, baselines),
+            match started.task.returns_to().and(started.task.before()) {
+                Some(restored) => {
+                    change::cell(&restrict_to_keys(restored, &started.target), &[(started.target.clone(), 0)])
+                }
+                None => change::cell(&started.target, baselines),
+            },
             entry.pods().to_string(),
             if wide { text::time(*at) } else { format!("{} ago", text::age_at(*at, now)) },
             text::age(entry.duration(now)),
-            entry.undone_author().map_or_else(|| by.clone(), |author| author.to_string()),
+            entry
+                .undone_author()
+                .filter(|_| started.task.returns_to().is_none())
+                .map_or_else(|| by.clone(), |author| author.to_string()),
             reason(entry).unwrap_or_default(),
             started.origin.clone(),
             entry.cause().map(ToString::to_string).unwrap_or_default(),
@@ -117,7 +126,8 @@ fn render_rows<'a>(
 fn reason(entry: &HistoryEntry) -> Option<String> {
     let of_rollback = entry.undone_author().map(|_| format!("undone by {}", entry.summary.by));
     let of_adoption = entry.finishes_undo_of.map(|author| format!("undoes {author}"));
-    of_rollback.or(of_adoption).or_else(|| entry.summary.started.reason.clone())
+    let of_return = entry.summary.started.task.returns_to().map(|run| format!("back to run {run}"));
+    of_return.or(of_rollback).or(of_adoption).or_else(|| entry.summary.started.reason.clone())
 }
 
 /// The details of one run.

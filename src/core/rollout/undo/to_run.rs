@@ -10,6 +10,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::Setting;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::{Author, ChangedValue, ValueTimeline};
 use crate::core::rollout::control::ControlError;
@@ -40,7 +41,8 @@ impl ReturnToRun<'_> {
             return Err(ControlError::NotSettled { run: last, has_policy: record.active().is_none() });
         }
 
-        let values = self.standing.timelines.iter().filter_map(|timeline| self.changed_value(timeline, run)).collect();
+        let values =
+            self.standing.timelines.iter().filter_map(|timeline| self.changed_value(timeline, run, &runs)).collect();
         let by = if number == last { Author::Release } else { Author::Run(last) };
         let change = Change { by, since: None, values, run: None, progress: UndoProgress::NotBegun };
         let added = change.added_values();
@@ -55,15 +57,12 @@ impl ReturnToRun<'_> {
         Ok(SelectedRollback { run: with_current_pods(&run, workload, pods), intent: intent.leaving(added) })
     }
 
-    /// `None` if the pods and the template have what they had then.
-    fn changed_value(&self, timeline: &ValueTimeline, run: &RunSummary) -> Option<ChangedValue> {
+    /// `None` if the pods and the template have what they had then. If they differed, all get the highest amount, because
+    /// a lower one may never have been tested.
+    fn changed_value(&self, timeline: &ValueTimeline, run: &RunSummary, runs: &[RunSummary]) -> Option<ChangedValue> {
         let slot = &timeline.slot;
-        let before = run.values_before().find_map(|values| values.get(&slot.container));
-        let before = match before {
-            Some(values) => values.with_implied_requests().get(slot.key),
-            None => timeline.at(run.at)?.amount,
-        };
-        let old = run.started.target.amount(slot).filter(|_| self.number > 0 && run.leaves_values()).or(before);
+        let then = self.amounts_then(timeline, run, runs)?;
+        let old = then.last().copied().flatten();
 
         let replicas = self.pods.iter().filter(|pod| self.workload.has_replica(pod));
         let on_pods =
@@ -73,8 +72,50 @@ impl ReturnToRun<'_> {
             .template
             .given(slot)
             .filter(|amount| self.number == 0 || !run.has_left_in_template(slot, *amount));
-        let amount =
-            on_pods.collect::<BTreeSet<_>>().into_iter().chain(in_template).find(|amount| Some(*amount) != old)?;
+        let now = on_pods.collect::<BTreeSet<_>>().into_iter().chain(in_template).collect::<Vec<_>>();
+
+        let is_set_since =
+            runs.iter().any(|later| later.started.run > self.number && later.started.target.amount(slot).is_some());
+        if !is_set_since && now.iter().all(|amount| then.contains(&Some(*amount))) {
+            return None;
+        }
+
+        let amount = now.into_iter().find(|amount| Some(*amount) != old)?;
         Some(ChangedValue { new: Setting { slot: slot.clone(), amount }, old, is_repeated: false })
     }
+
+    /// The amounts of the pods, and that of the template unless a run had replaced it on all of them.
+    fn amounts_then(
+        &self,
+        timeline: &ValueTimeline,
+        run: &RunSummary,
+        runs: &[RunSummary],
+    ) -> Option<BTreeSet<Option<u64>>> {
+        let slot = &timeline.slot;
+        let target = run.started.target.amount(slot).filter(|_| self.number > 0 && run.leaves_values());
+        if target.is_some() && has_reached_all_pods(run) {
+            return Some([target].into());
+        }
+
+        let before = run.values_before().filter_map(|values| values.get(&slot.container));
+        let mut amounts = before.map(|values| values.with_implied_requests().get(slot.key)).collect::<BTreeSet<_>>();
+        if amounts.is_empty() {
+            amounts.insert(timeline.at(run.at)?.amount);
+        }
+
+        let mut earlier = runs.iter().filter(|other| {
+            other.started.run < run.started.run && other.leaves_values() && has_reached_all_pods(other)
+        });
+        let is_replaced = earlier
+            .any(|other| other.started.target.amount(slot).is_some_and(|amount| amounts.contains(&Some(amount))));
+        let in_template = run.started.template.given(slot).filter(|_| !is_replaced && run.started.task.is_rollout());
+        amounts.extend(target.into_iter().chain(in_template).map(Some));
+        Some(amounts)
+    }
+}
+
+fn has_reached_all_pods(run: &RunSummary) -> bool {
+    let eligible = run.started.eligible;
+    let selects_all = run.started.policy.steps.shares().iter().any(|share| share.of(eligible) >= eligible);
+    run.outcome == RunOutcome::Persisted || (run.is_validated() && selects_all)
 }

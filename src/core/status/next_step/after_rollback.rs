@@ -77,9 +77,9 @@ impl CurrentState<'_> {
         if let NextStep::Keep(commands) = &mut step
             && let Some(first) = commands.first_mut()
         {
-            // Whoever follows the steps of an undo must not lower anything.
+            // Whoever follows the steps of an undo must not lower anything, unless they have asked for that run.
             let is_undo = matches!(run.outcome()?.cause(), Some(Cause::Requested { .. }));
-            if is_undo && !self.unkept_cuts().is_empty() {
+            if is_undo && run.started.task.returns_to().is_none() && !self.unkept_cuts().is_empty() {
                 return None;
             }
             first.purpose = Purpose::KeepEarlier;
