@@ -342,6 +342,13 @@ fn invalid_quantity(workload: &Value) -> Option<String> {
 }
 
 impl Rendition {
+    pub(crate) fn differs_from(&self, other: &Self) -> bool {
+        let [own, others] = [&self.content, &other.content].map(|content| match content {
+            Content::Rendered(value) | Content::ChartValues { values: value, .. } => value,
+        });
+        own != others
+    }
+
     pub(crate) fn unread_warning(&self) -> Option<String> {
         Some(format!("not checked: {}; it may override the values", self.leaf.unread_reason()?))
     }

@@ -88,6 +88,8 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
             git: &git,
             directory: args.repo.as_deref(),
             head: &reader.head,
+            reader: &reader,
+            workloads: findings.iter().map(|finding| &finding.present.reference).collect(),
             deployed: &deployed,
             all_namespaces,
         };

@@ -130,9 +130,13 @@ impl BranchReader {
         workload: &WorkloadRef,
         commit: &str,
     ) -> CommandResult<Option<ContainerResources>> {
+        Ok(self.rendition_at(workload, commit).await?.map(|rendition| rendition.values))
+    }
+
+    pub(super) async fn rendition_at(&self, workload: &WorkloadRef, commit: &str) -> CommandResult<Option<Rendition>> {
         let Ok(query) = self.query(workload).await? else { return Ok(None) };
         let at_head = self.render(&self.head, &query, None).await?.ok();
-        Ok(self.render(commit, &query, at_head.as_ref()).await?.ok().map(|rendition| rendition.values))
+        Ok(self.render(commit, &query, at_head.as_ref()).await?.ok())
     }
 
     /// The objects with pods or resources that the branch changes.
