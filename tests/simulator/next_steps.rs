@@ -202,6 +202,37 @@ async fn run(is_guaranteed: bool, events: Vec<Event>) {
     }
 }
 
+#[test]
+fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
+    on_paused_clock(async {
+        let mut user = User::new(true).await;
+        user.kapr("rollout deployment/web --requests=cpu=300m --limits=cpu=300m --timeout=20s").await;
+        user.resize(Resize::Raised, 2).await;
+        sleep(Duration::from_secs(30)).await;
+
+        assert_eq!(user.kapr("rollout deployment/web --requests=memory=1Gi --limits=memory=1Gi").await, 0);
+        user.kapr("rollback deployment/web").await;
+        for pod in user.pods() {
+            assert_eq!(resources(&pod)["limits"], json!({"cpu": "500m", "memory": "1Gi"}));
+        }
+    });
+}
+
+#[rstest::rstest]
+fn a_return_to_a_run_leaves_what_one_pod_had_before_it(#[values(Resize::Raised, Resize::Lowered)] resize: Resize) {
+    on_paused_clock(async {
+        let mut user = User::new(true).await;
+        user.resize(resize, 1).await;
+        sleep(Duration::from_secs(30)).await;
+        let before = user.pods().iter().map(resources).collect::<Vec<_>>();
+
+        let other = if matches!(resize, Resize::Raised) { "cpu=700m" } else { "memory=600Mi" };
+        assert_eq!(user.kapr(&format!("rollout deployment/web --requests={other} --limits={other}")).await, 0);
+        assert_eq!(user.kapr("rollback deployment/web --to-run 0").await, 0);
+        assert_eq!(user.pods().iter().map(resources).collect::<Vec<_>>(), before);
+    });
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: (ProptestConfig::default().cases / 4).max(8), max_shrink_iters: 8, ..ProptestConfig::default() })]
 

@@ -383,6 +383,10 @@ impl Record {
                 pods.retain(|_, recorded| recorded.disposition != PodDisposition::Foreign);
                 for recorded in pods.values_mut() {
                     (recorded.disposition, recorded.is_from_adoption) = (PodDisposition::Superseded, false);
+                    let replaced = recorded.keep_increases(&started.resized_by_hand);
+                    if !replaced.is_empty() && !superseded_targets.contains(&replaced) {
+                        superseded_targets.push(replaced);
+                    }
                 }
             }
             self.compacted.runs.push(old.summary(started.run, at));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Run;
 use crate::core::model::pod::pod_health::Restarts;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Setting};
 use crate::core::record::standing::timeline::ReplacedEdits;
 
 /// The recorded state of a pod that the run has selected.
@@ -29,6 +29,19 @@ pub struct RecordedPod {
 }
 
 impl RecordedPod {
+    /// Raises the baseline to what another client has set since, so that no rollback removes a hotfix. Returns the
+    /// replaced amounts, which a pod without the hotfix still has.
+    pub(super) fn keep_increases(&mut self, by_hand: &ContainerResources) -> ContainerResources {
+        let mut replaced = ContainerResources::new();
+        for value in by_hand.settings() {
+            if let Some(amount) = self.baseline.amount(&value.slot).filter(|old| *old < value.amount) {
+                replaced.set(Setting { slot: value.slot.clone(), amount });
+                Arc::make_mut(&mut self.baseline).set(value);
+            }
+        }
+        replaced
+    }
+
     /// Whether an adoption resized the pod and then returned it to its baseline.
     pub(crate) fn was_restored_by_adoption(&self) -> bool {
         self.is_from_adoption && self.disposition == PodDisposition::Skipped
