@@ -23,7 +23,7 @@ pub struct SourceArgs {
     /// Take only the requests from a file or a VPA, and keep the limits
     ///
     /// Without it, kapr scales the limits with the requests of a VPA, unless its controlledValues is `RequestsOnly`.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["set", "limits"])]
     pub requests_only: bool,
     /// Fail instead of skipping unusable entries of a report or list
     #[arg(long)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::core::model::pod::ineligible::IneligibleReason;
+use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ResourceKey, Setting, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::team_settings::min_gap;
@@ -13,6 +14,7 @@ use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::{PersistPreflight, RunSpec};
 use crate::core::record::persist::{self};
+use crate::core::record::run::policy::{Pause, Policy};
 
 /// The error if the plan has no eligible pod or cannot be rolled back.
 pub(super) fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
@@ -81,7 +83,16 @@ fn within_qos_class(spec: &RunSpec, reason: &IneligibleReason) -> Option<Suggest
         _ => return None,
     }
 
-    let checks = if spec.policy.verify || spec.policy.analysis.is_enabled() { " --verify" } else { "" };
     let rollout = command("rollout", &spec.recommendation.workload).with_flags(&format_set_flags(&values));
-    spec.branch.is_none().then(|| rollout.with_flags(checks))
+    spec.branch.is_none().then(|| rollout.with_flags(&safeguards(&spec.policy)))
+}
+
+/// The flags without which a corrected command would reach more pods, or check less.
+fn safeguards(policy: &Policy) -> String {
+    let steps = (policy.steps != Steps::default()).then(|| format!(" --steps {}", policy.steps));
+    let approval = (policy.pause == Pause::Manual).then(|| " --pause manual".to_owned());
+    let has_checks = policy.verify || policy.analysis.is_enabled() || policy.verify_startup.is_some();
+    let checks =
+        has_checks.then(|| format!(" --verify{}", policy.analysis.prometheus.as_url_flag().unwrap_or_default()));
+    [steps, approval, checks].into_iter().flatten().collect()
 }

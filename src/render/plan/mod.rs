@@ -17,6 +17,7 @@ use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::operator_owner;
 use crate::core::preflight::capacity::Shortage;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::preflight::runtime;
 use crate::core::preflight::startup::description;
@@ -106,6 +107,11 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     }
     for warning in spec.policy.steps.warnings(plan.eligible().count()) {
         page.field("note", &warning);
+    }
+    for error in preflight.errors(spec) {
+        if let PreflightError::NoEligiblePods { corrected: Some(rollout), .. } = error {
+            page.hints("note", [hint!["to keep the QoS class: ", *rollout]]);
+        }
     }
     if let Some(denial) = preflight.record.denial(&revision) {
         let next_step = if denial.cause.needs_new_pods() {

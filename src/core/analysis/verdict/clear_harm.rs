@@ -1,5 +1,5 @@
 //! Harm that needs no full window: a lowered limit holds the canary pods back, while neither the control group nor the
-//! same pods before the run show that. It must last through two short windows that do not overlap.
+//! same pods before the run show that. It must show in two short windows that do not overlap, and not end between them.
 //!
 //! CPU pressure after a lower request is left to the full windows, because a busy neighbor on the canary's node causes
 //! it too. A limit acts on its own container alone.
@@ -12,7 +12,7 @@ use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::base::time::elapsed;
 
-/// By evaluator, the first of the early checks in a row that have shown clear harm.
+/// By evaluator, the first early check that has shown the present harm.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClearHarm(BTreeMap<String, Measurement>);
 
@@ -27,9 +27,12 @@ impl ClearHarm {
         let further_windows = u32::from(policy.looks.max(2) - 1);
         let mut earlier = std::mem::take(&mut self.0);
 
-        for last in check.iter().filter(|measurement| is_clear(policy, measurement)) {
-            let first = earlier.remove(&last.evaluator).unwrap_or_else(|| last.clone());
-            if elapsed(first.at, last.at) >= last.lookback.saturating_mul(further_windows) {
+        for last in check.iter().filter(|measurement| lingers(measurement)) {
+            let is_clear = is_clear(policy, last);
+            let Some(first) = earlier.remove(&last.evaluator).or_else(|| is_clear.then(|| last.clone())) else {
+                continue;
+            };
+            if is_clear && elapsed(first.at, last.at) >= last.lookback.saturating_mul(further_windows) {
                 return Some(Confirmed { first, last: last.clone() });
             }
             self.0.insert(last.evaluator.clone(), first);
@@ -47,4 +50,10 @@ fn is_clear(policy: &AnalysisPolicy, measurement: &Measurement) -> bool {
     let has_failed = !control.is_empty() && measurement.verdict() == Some(&Verdict::Fail);
 
     measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && has_failed
+}
+
+/// Harm near the threshold dips below it now and then, without having ended.
+fn lingers(measurement: &Measurement) -> bool {
+    let mut values = measurement.pods.iter().filter_map(|pod| pod.sample.state.value());
+    values.any(|value| value.plus(value) > measurement.threshold)
 }

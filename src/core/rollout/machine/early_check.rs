@@ -165,7 +165,7 @@ impl Rollout {
         let lasted = elapsed(first.at, last.at) + last.lookback;
         let cause = Cause::Analysis {
             evaluator: last.evaluator.clone(),
-            message: format!("{}; for {}s without a break", failure_message(&last), lasted.as_secs()),
+            message: format!("{}; it has lasted {}s", failure_message(&last), lasted.as_secs()),
             query: last.query.clone(),
             seen: vec![first.at, last.at],
             oom_containers: BTreeSet::new(),
