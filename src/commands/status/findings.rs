@@ -14,6 +14,7 @@ use crate::core::record::run::policy::Policy;
 use crate::core::status::Status;
 use crate::core::status::next_step::NextStep;
 use crate::core::status::remedy::Remedy;
+use crate::core::status::reports::Reports;
 use crate::core::status::throttling::{Limited, RecentMemory};
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
@@ -30,6 +31,18 @@ pub(super) struct Throttling {
     pub memory: BTreeMap<WorkloadRef, BTreeMap<String, RecentMemory>>,
     /// Set if Prometheus has failed, and `gap` does not say so.
     pub memory_gap: Option<String>,
+    was_read: bool,
+}
+
+impl Throttling {
+    pub(super) fn added_to(&self, reports: Reports, workload: &WorkloadRef) -> Reports {
+        Reports {
+            throttled: self.by_workload.get(workload).cloned().unwrap_or_default(),
+            memory: self.memory.get(workload).cloned().unwrap_or_default(),
+            is_verified: self.was_read,
+            ..reports
+        }
+    }
 }
 
 /// A Prometheus that cannot be asked fails no command, but is named.
@@ -65,11 +78,13 @@ pub(super) async fn read_throttling(
     let memory_gap = failure.map(|error| format!("OOM kills of worker processes were not checked: {error}"));
     let reason = match result {
         Err(error) => error.to_string(),
-        Ok(()) if targets.is_empty() => "the pods have had their limits for less than two minutes".to_owned(),
+        Ok(()) if targets.is_empty() => {
+            "the pods have had their limits for less than two minutes; ask again after that".to_owned()
+        }
         Ok(()) => "Prometheus has no data since the last change of the pods".to_owned(),
     };
     let gap = (!names.is_empty()).then(|| format!("throttling was not checked for {names}: {reason}"));
-    Ok(Throttling { by_workload, gap, memory, memory_gap })
+    Ok(Throttling { by_workload, gap, memory, memory_gap, was_read: true })
 }
 
 /// Replaces a suggested raise that `rollout` would refuse. A preflight that cannot be read changes nothing.

@@ -157,7 +157,7 @@ impl Listing {
         read_present(session, &mut listing.runs, inventory.as_ref()).await;
 
         if let Some(inventory) = inventory.filter(|_| !has_only_runs || args.exits_on_trouble()) {
-            let overview = overview(args, session, &inventory, &listing.runs, &names).await?;
+            let overview = overview(args, session, &inventory, &mut listing.runs, &names).await?;
             if args.exits_on_trouble() {
                 listing.has_trouble = overview.in_trouble().next().is_some() || !overview.others_in_trouble.is_empty();
                 listing.is_partial = !inventory.gaps.is_empty();
@@ -263,13 +263,20 @@ async fn overview(
     args: &StatusArgs,
     session: &Session,
     inventory: &Inventory,
-    runs: &[StatusRow],
+    runs: &mut [StatusRow],
     names: &[WorkloadRef],
 ) -> CommandResult<Overview> {
     let mut throttling = Throttling::default();
     if args.verify {
         let workloads = inventory.workloads.values().map(|one| (&one.view.reference, one.pods.iter().collect()));
         throttling = Box::pin(read_throttling(args, session, &workloads.collect::<Vec<_>>())).await?;
+
+        // The next steps depend on what was measured.
+        for run in runs.iter_mut().filter(|run| run.has_run()) {
+            let Some(listed) = inventory.workloads.get(&run.uid) else { continue };
+            let reports = throttling.added_to(inventory.reports.of(&run.workload), &run.workload);
+            super::compare(run, &listed.view, &listed.pods, &reports, session);
+        }
     }
 
     let now = session.clock.now();
@@ -278,9 +285,7 @@ async fn overview(
     let mut overview = Overview { lacks_throttling: !args.verify || throttling.gap.is_some(), ..Overview::default() };
     for listed in inventory.workloads.values() {
         let ListedWorkload { view, pods, .. } = listed;
-        let throttled = throttling.by_workload.remove(&view.reference).unwrap_or_default();
-        let memory = throttling.memory.remove(&view.reference).unwrap_or_default();
-        let reports = Reports { throttled, memory, is_verified: args.verify, ..inventory.reports.of(&view.reference) };
+        let reports = throttling.added_to(inventory.reports.of(&view.reference), &view.reference);
 
         let mut row = workload_row(listed, &runs, &reports, now);
         for job in listed.open_jobs() {

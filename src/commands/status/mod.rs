@@ -184,13 +184,10 @@ async fn diagnose(
     workload: &WorkloadView,
 ) -> CommandResult<()> {
     if args.verify {
-        let mut throttling =
-            findings::read_throttling(args, session, &[(&workload.reference, status.pod_views())]).await?;
+        let throttling = findings::read_throttling(args, session, &[(&workload.reference, status.pod_views())]).await?;
         session.warn(throttling.gap.as_slice());
         session.warn(throttling.memory_gap.as_slice());
-        status.reports.memory = throttling.memory.remove(&workload.reference).unwrap_or_default();
-        status.reports.is_verified = true;
-        status.reports.throttled = throttling.by_workload.remove(&workload.reference).unwrap_or_default();
+        status.reports = throttling.added_to(std::mem::take(&mut status.reports), &workload.reference);
     }
     Box::pin(session.status_reader().diagnose(status, workload)).await;
     findings::check_raise(session, status).await

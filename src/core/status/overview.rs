@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::reports::Reports;
-use super::trouble::{Subject, Trouble, TroubleKind};
+use super::trouble::{Subject, Trouble};
 use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};

@@ -6,7 +6,6 @@ use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::command;
-use crate::core::model::workload::WorkloadKind;
 use crate::core::status::overview::{PodAmounts, ResourceOverview, SortBy, UsageTotal, WorkloadOverview};
 use crate::core::status::trouble::TroubleKind;
 use crate::render::connection_flags::ConnectionFlags;

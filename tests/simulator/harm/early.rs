@@ -49,11 +49,11 @@ async fn a_burst_in_the_first_figures_fails_no_step() {
 #[tokio::test(start_paused = true)]
 async fn a_cut_without_an_analysis_is_measured_before_it_is_kept(#[case] limit: &str, #[case] verb: &str) {
     let cluster = Cluster::web(3).await;
-    cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --yes")).await;
+    let (_, output) = cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --yes -o json")).await;
     sleep(Duration::from_mins(3)).await;
 
-    let status = cluster.status().await;
-    let check = text(&status["next"][0]).strip_prefix("kubectl kapr ").unwrap();
+    let result: serde_json::Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
+    let check = text(&result["next"][0]).strip_prefix("kubectl kapr ").unwrap();
     assert_eq!(check, "status deployment/web -n shop --verify");
     let measured = cluster.run(&format!("{check} -o json")).await.1.document();
     assert_eq!(measured["next"][0], format!("kubectl kapr {verb} deployment/web -n shop"));

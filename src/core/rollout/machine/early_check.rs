@@ -162,16 +162,15 @@ impl Rollout {
     }
 
     fn clear_failure(&mut self, step: usize, Confirmed { first, last }: Confirmed, out: &mut PendingOutput) -> Cause {
-        let lasted = elapsed(first.at, last.at) + last.lookback;
         let cause = Cause::Analysis {
             evaluator: last.evaluator.clone(),
-            message: format!("{}; it has lasted {}s", failure_message(&last), lasted.as_secs()),
+            message: format!("{}; in windows of {}s", failure_message(&last), last.lookback.as_secs()),
             query: last.query.clone(),
             seen: vec![first.at, last.at],
             oom_containers: BTreeSet::new(),
         };
 
-        self.record_measurement(step, first, out);
+        self.record(out, Entry::Measured { step, measurements: vec![first.for_record()] });
         self.record_measurement(step, last, out);
         cause
     }

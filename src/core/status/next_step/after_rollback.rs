@@ -74,9 +74,7 @@ impl CurrentState<'_> {
         }
 
         let mut step = self.validation().or_else(|| self.keeping(run, facts))?.step;
-        if let NextStep::Keep(commands) = &mut step
-            && let Some(first) = commands.first_mut()
-        {
+        if let Some(first) = step.first_keeping_command() {
             // Whoever follows the steps of an undo must not lower anything, unless they have asked for that run.
             let is_undo = matches!(run.outcome()?.cause(), Some(Cause::Requested { .. }));
             if is_undo && run.started.task.returns_to().is_none() && !self.unkept_cuts().is_empty() {

@@ -121,7 +121,10 @@ impl CurrentState<'_> {
             return None;
         }
 
-        let rollout = self.rollout(&self.standing.values())?;
+        let policy = &run.started.policy;
+        let prometheus = policy.analysis.prometheus.as_url_flag().unwrap_or_default();
+        let checks = if policy.verify { format!(" --verify{prometheus}") } else { String::new() };
+        let rollout = self.rollout(&self.standing.values())?.with_flags(&checks);
         Some(NextStep::Resize(if lacks_earlier_values {
             rollout
         } else if run.started.is_from_git() && run.is_validated() {

@@ -83,6 +83,13 @@ impl NextStep {
         !matches!(self, Self::Nothing | Self::CheckGit(_) | Self::Review(_))
     }
 
+    fn first_keeping_command(&mut self) -> Option<&mut Suggestion> {
+        if let Self::Keep(commands) = self {
+            return commands.first_mut();
+        }
+        if let Self::Resize(rollout) = self { Some(rollout) } else { None }
+    }
+
     fn or(self, alternative: Option<Suggestion>) -> Next {
         let alternative = alternative.filter(|other| matches!(self.commands(), [only] if only != other));
         Next { step: self, alternative, edit: None }

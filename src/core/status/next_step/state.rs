@@ -160,7 +160,8 @@ impl<'a> CurrentState<'a> {
     /// `None` if it would restore nothing, or would undo an undo.
     pub(super) fn rollback(&self, run: &Run) -> Option<Suggestion> {
         let has_only_validated = run.is_validated()
-            && !run.started.resized_by_hand.is_empty()
+            && (!run.started.resized_by_hand.is_empty() || run.started.template.gives_all(&run.started.target))
+            && !run.pods.is_empty()
             && run.pods.values().all(|pod| pod.baseline.gives_all(&run.started.target));
         let is_useful = self.undo.can_roll_back() && self.undo.restored_values().is_empty() && !has_only_validated;
         is_useful.then(|| self.command("rollback"))

@@ -9,7 +9,6 @@ use super::EvictionLoop;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::eviction::availability::UnavailablePods;
 use crate::core::eviction::mode::Mode;
-use crate::core::eviction::objects::ControllerRef;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::model::pod::PodUid;
 use crate::engine::eviction::pod_slot::{PodSlot, Scope};

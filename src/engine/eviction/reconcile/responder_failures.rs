@@ -4,7 +4,6 @@ use super::EvictionLoop;
 use super::polling::ApiResponse;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::base::level::Level;
-use crate::core::eviction::mode::Mode;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::route::SurgePolicy;
 use crate::core::model::pod::PodUid;
