@@ -253,7 +253,10 @@ impl SelectionArgs {
     pub(crate) fn validate(&self, command: &str) -> CommandResult<()> {
         let Some(forms) = Forms::of(command) else { return Ok(()) };
         let ways = self.ways();
-        let accepted = format!("select its workloads with {}", alternatives(forms.ways));
+        let mut accepted = format!("select its workloads with {}", alternatives(forms.ways));
+        if self.all && forms.when_empty == WhenEmpty::Everything {
+            accepted = format!("`kubectl kapr {command}` without --all already takes every workload of the namespace");
+        }
 
         if let Some(way) = ways.iter().find(|way| !forms.ways.contains(way)) {
             return Err(CommandError::usage(format!("{command} does not take {}", way.spelling())).hint(accepted));
@@ -285,7 +288,7 @@ impl SelectionArgs {
             return Ok(());
         }
         let message = format!("{command} cannot select by the type {:?} here", self.workload.concat());
-        Err(CommandError::usage(message).hint("omit the type, or name a workload as TYPE/NAME"))
+        Err(CommandError::usage(message).hint("run the same command without the type, or name a workload as TYPE/NAME"))
     }
 
     /// Everything in the files, whatever names or labels select from them.

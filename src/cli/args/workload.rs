@@ -5,12 +5,14 @@ use clap::Args;
 use super::pod::{pod_name, refuse_pods};
 use crate::cli::args::pod::is_pod_type;
 use crate::core::model::recommendation::is_valid_name;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
 use crate::error::CommandError;
 
 pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
 
+pub(crate) const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
 const QUALIFIED_FORM: &str = "with a namespace, write NAMESPACE/TYPE/NAME, such as shop/deployment/web";
 const MAX_NAMESPACE_LEN: usize = 63;
 
@@ -118,17 +120,19 @@ pub(crate) fn parse_with(
         return parsed.map_err(|error| if starts_with_type { error.hint(QUALIFIED_FORM) } else { error });
     }
 
-    // For users who type `rollout undo`, as in kubectl.
-    if words.first().is_some_and(|word| word == "undo") {
-        return Err(CommandError::usage(UNDO));
+    if let Some(tip) = words.first().and_then(|word| tip_for_verb(word)) {
+        return Err(CommandError::usage(tip));
     }
+
     let unnamed = || {
         let words = words.join(" ");
         CommandError::usage(format!("{words:?} names no workload: write TYPE/NAME, such as deployment/web"))
     };
     let (kind, name) = match words {
         [one] if one.matches('/').count() > 2 => return Err(unnamed().hint(QUALIFIED_FORM)),
-        [one] => one.split_once('/').ok_or_else(unnamed)?,
+        [one] => one.split_once('/').ok_or_else(|| {
+            unnamed().hint(hint!["to list them: ", Suggestion::kapr("status").in_namespace(namespace)])
+        })?,
         [kind, name] if !name.contains('/') => (kind.as_str(), name.as_str()),
         _ => return Err(unnamed()),
     };
@@ -159,8 +163,18 @@ pub(super) fn require_valid_name(name: &str) -> Result<(), CommandError> {
 /// Whether the word can only be a name: it is neither a type nor a verb of `kubectl rollout`.
 pub(crate) fn is_bare_name(word: &str) -> bool {
     let is_type = WorkloadKind::parse(word).is_some() || WorkloadKind::CronJob.is_spelled(word) || is_pod_type(word);
-    let is_verb = matches!(word, "status" | "history" | "undo" | "pause" | "resume" | "restart");
+    let is_verb = matches!(word, "status" | "history") || tip_for_verb(word).is_some();
     is_valid_name(word, 253) && !is_type && !is_verb
+}
+
+/// For a verb of `kubectl rollout` in the place of a workload.
+fn tip_for_verb(word: &str) -> Option<&'static str> {
+    match word {
+        "undo" => Some(UNDO),
+        "pause" | "resume" => Some(PAUSE),
+        "restart" => Some("`kubectl kapr evict TYPE/NAME` replaces the pods of a workload"),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,12 @@ use clap::error::{ContextKind, ContextValue};
 fn tip(command: &str, flag: &str) -> Option<&'static str> {
     Some(match (command, flag) {
         ("undo" | "rollback", "--to-revision") => "kapr counts runs: use `kubectl kapr rollback TYPE/NAME --to-run N`",
+        ("history", "--revision") => "kapr counts runs: use `kubectl kapr history TYPE/NAME --run N`",
+        ("status", "--field-selector") => "name the workloads, as in `kubectl kapr status web`, or select them with -l",
+        ("status", "--show-labels") => "`kubectl get deployments --show-labels` shows them, and -l selects by them",
+        ("rollout" | "rollback" | "adopt" | "evict", "--wait") => {
+            "run the same command without it: kapr always waits, unless --timeout expires"
+        }
         ("evict", "--force") => "a pod without a controller stays on its node, unless you also name it as pod/NAME",
         ("evict", "--delete-emptydir-data" | "--delete-local-data") => {
             "omit it: kapr evicts pods with emptyDir volumes, and warns about them first"

@@ -5,10 +5,10 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::cli::args::workload::UNDO;
+use crate::cli::args::workload::{PAUSE, UNDO};
 use crate::commands::{Cli, Command};
 
-const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
+const CORDON: &str = "use `kubectl cordon` and `kubectl uncordon`; `kubectl kapr evict node/NAME` empties the node";
 const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
 
 /// Verbs of kubectl and other tools, with their kapr equivalents.
@@ -26,6 +26,13 @@ const VERBS: &[(&str, &str)] = &[
     ("diff", "`kubectl kapr plan` shows what a rollout would do"),
     ("get", "`kubectl kapr status` shows the status of all workloads"),
     ("describe", "`kubectl kapr status` shows the status of a workload"),
+    ("top", "`kubectl kapr status --sort-by=cpu` shows what each workload uses"),
+    ("auth", "`kubectl kapr check` lists the permissions that you lack"),
+    ("scale", "kapr changes no replicas; `kubectl scale` does"),
+    ("cordon", CORDON),
+    ("uncordon", CORDON),
+    ("edit", ROLLOUT),
+    ("patch", ROLLOUT),
     ("logs", "`kubectl kapr history` lists past runs"),
     ("drain", "`kubectl kapr evict` evicts pods"),
     ("delete", "`kubectl kapr evict` evicts pods"),
