@@ -33,7 +33,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             pods,
             warnings,
             nodes: self.spec.nodes.clone(),
-            next: self.eviction_of_left_pods().into_iter().chain(self.eviction_of_spared_pods()).collect(),
+            next: self.next_commands(),
         };
         self.emit(&Event::Result(Box::new(result.clone())));
         result

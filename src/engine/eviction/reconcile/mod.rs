@@ -2,6 +2,7 @@
 
 mod admission;
 mod conclusion;
+mod next_commands;
 mod owners;
 mod polling;
 mod responder_failures;

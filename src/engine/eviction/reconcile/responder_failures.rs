@@ -18,7 +18,7 @@ pub(super) struct Reactions {
     /// Those about which the user is being asked.
     asked: Vec<PodUid>,
     /// The pods that stay because of a failure.
-    spared: Vec<Target>,
+    pub spared: Vec<Target>,
 }
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
@@ -71,23 +71,5 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             slot.dirty = true;
             self.failures.spared.push(target);
         }
-    }
-
-    pub(super) fn eviction_of_spared_pods(&self) -> Option<Suggestion> {
-        let surge = match self.spec.surge.as_ref().map(|surge| surge.router.policy) {
-            None => "",
-            Some(SurgePolicy::Required) => " --surge",
-            Some(SurgePolicy::Preferred) => " --surge=preferred",
-        };
-        Some(
-            self.eviction_of(self.failures.spared.iter())?.with_flags(surge).with_flags(" --on-responder-failure=stop"),
-        )
-    }
-
-    /// `None` if all of them are gone.
-    fn eviction_of<'a>(&self, targets: impl Iterator<Item = &'a Target>) -> Option<Suggestion> {
-        let left = targets.filter(|target| !self.pods[&target.uid].is_evicted());
-        let evict = left.fold(Suggestion::kapr("evict"), |evict, target| evict.operand(format!("pod/{}", target.name)));
-        evict.has_operands().then(|| evict.in_namespace(&self.runner.namespace))
     }
 }

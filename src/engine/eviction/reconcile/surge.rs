@@ -203,47 +203,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
-    pub(super) fn report_missing_nodes(&mut self, now: Timestamp) {
-        let mut waiting = Vec::new();
-        for slot in self.pods.values_mut() {
-            let is_due = slot.pod_move.as_mut().is_some_and(|pod_move| pod_move.node_wait.take_report(now));
-            if is_due && slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued {
-                waiting.push(slot.eviction.target.name.clone());
-            }
-        }
-
-        if !waiting.is_empty()
-            && let Some(evict) = self.eviction_of_left_pods()
-        {
-            let names = waiting.join(", ");
-            let advice = format!("to finish without a surge, press Ctrl-C and run: {}", evict.to_data());
-            self.notice(Level::Warning, format!("no node takes the replacement of {names}; {advice}"));
-        }
-    }
-
-    /// The command for the pods that stay because they, or others of their Deployment, could not surge.
-    pub(super) fn eviction_of_left_pods(&self) -> Option<Suggestion> {
-        let routes = &self.spec.surge.as_ref()?.routes;
-        let moves = self.pods.values().filter_map(|slot| slot.pod_move.as_ref());
-        // Another surge would wait for a node again.
-        let surge = if moves.clone().any(PodMove::has_found_no_node) { "" } else { " --surge=preferred" };
-        let refused = moves
-            .filter(|pod_move| pod_move.is_refused() || pod_move.has_found_no_node())
-            .map(|pod_move| &pod_move.deployment)
-            .collect::<Vec<_>>();
-
-        let mut evict = Suggestion::kapr("evict").in_namespace(&self.runner.namespace);
-        for (uid, slot) in self.eviction_order().filter_map(|uid| self.pods.get_key_value(uid)) {
-            let was_refused_later =
-                slot.pod_move.as_ref().is_some_and(|pod_move| refused.contains(&&pod_move.deployment));
-            if !slot.is_evicted() && (was_refused_later || matches!(routes.get(uid), Some(Route::Stay(_)))) {
-                evict = evict.operand(format!("pod/{}", slot.eviction.target.name));
-            }
-        }
-        let mode = if self.spec.mode == Mode::Api { " --mode api" } else { "" };
-        evict.has_operands().then(|| evict.with_flags(surge).with_flags(mode))
-    }
-
     pub(super) fn on_move_owners(&mut self, uid: &PodUid, read: Result<Box<Owners>, ClusterError>, now: Timestamp) {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         slot.is_writing = false;

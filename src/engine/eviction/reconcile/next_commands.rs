@@ -1,0 +1,95 @@
+//! The commands for the pods that an eviction leaves.
+
+use jiff::Timestamp;
+
+use super::EvictionLoop;
+use crate::cluster::eviction::Lifecycle;
+use crate::core::base::level::Level;
+use crate::core::eviction::mode::Mode;
+use crate::core::eviction::requester::DesiredEviction;
+use crate::core::eviction::surge::PodMove;
+use crate::core::eviction::surge::route::{Route, SurgePolicy};
+use crate::core::model::suggestion::Suggestion;
+use crate::engine::eviction::OnResponderFailure;
+use crate::engine::eviction::pod_slot::PodSlot;
+
+impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    pub(super) fn next_commands(&self) -> Vec<Suggestion> {
+        let policy = self.spec.surge.as_ref().map(|surge| surge.router.policy);
+        let mut others = self
+            .remaining()
+            .filter(|slot| !self.cannot_surge(slot) && !self.spec.refused.contains_key(&slot.eviction.target.uid))
+            .collect::<Vec<_>>();
+        // Pods that have only waited for one without a node are left too.
+        if !self.lacks_node() {
+            others.retain(|slot| self.failures.spared.contains(&slot.eviction.target));
+        }
+        self.eviction_of_left_pods().into_iter().chain(self.eviction_of(&others, policy)).collect()
+    }
+
+    pub(super) fn report_missing_nodes(&mut self, now: Timestamp) {
+        let mut waiting = Vec::new();
+        for slot in self.pods.values_mut() {
+            let is_due = slot.pod_move.as_mut().is_some_and(|pod_move| pod_move.node_wait.take_report(now));
+            if is_due && slot.is_moving() && slot.eviction.desired == DesiredEviction::Queued {
+                waiting.push(slot.eviction.target.name.clone());
+            }
+        }
+
+        if !waiting.is_empty()
+            && let Some(evict) = self.eviction_of_left_pods()
+        {
+            let names = waiting.join(", ");
+            let advice = format!(
+                "to finish without a surge, press Ctrl-C and run the command of the result: {}",
+                evict.to_data()
+            );
+            self.notice(Level::Warning, format!("no node takes the replacement of {names}; {advice}"));
+        }
+    }
+
+    fn eviction_of_left_pods(&self) -> Option<Suggestion> {
+        let left = self.remaining().filter(|slot| self.cannot_surge(slot)).collect::<Vec<_>>();
+        // Another surge would wait for a node again.
+        self.eviction_of(&left, (!self.lacks_node()).then_some(SurgePolicy::Preferred))
+    }
+
+    fn remaining(&self) -> impl Iterator<Item = &PodSlot> {
+        self.eviction_order()
+            .filter_map(|uid| self.pods.get(uid))
+            .filter(|slot| !slot.is_evicted() && !slot.eviction.was_accepted())
+    }
+
+    fn moves(&self) -> impl Iterator<Item = &PodMove> {
+        self.pods.values().filter_map(|slot| slot.pod_move.as_ref())
+    }
+
+    fn lacks_node(&self) -> bool {
+        self.spec.surge.is_some() && self.moves().any(PodMove::has_found_no_node)
+    }
+
+    /// Whether the pod stays because it, or another of its Deployment, could not surge.
+    fn cannot_surge(&self, slot: &PodSlot) -> bool {
+        let Some(surge) = &self.spec.surge else { return false };
+        let mut refused = self.moves().filter(|pod_move| pod_move.is_refused() || pod_move.has_found_no_node());
+        let was_refused_later =
+            slot.pod_move.as_ref().is_some_and(|own| refused.any(|other| other.deployment == own.deployment));
+        was_refused_later || matches!(surge.routes.get(&slot.eviction.target.uid), Some(Route::Stay(_)))
+    }
+
+    fn eviction_of(&self, pods: &[&PodSlot], surge: Option<SurgePolicy>) -> Option<Suggestion> {
+        let surge = match surge {
+            None => "",
+            Some(SurgePolicy::Required) => " --surge",
+            Some(SurgePolicy::Preferred) => " --surge=preferred",
+        };
+        let mode = if self.spec.mode == Mode::Api { " --mode api" } else { "" };
+        let stops =
+            matches!(self.spec.on_responder_failure, OnResponderFailure::Stop) || !self.failures.spared.is_empty();
+        let on_failure = if stops { " --on-responder-failure=stop" } else { "" };
+
+        let names = pods.iter().map(|slot| format!("pod/{}", slot.eviction.target.name));
+        let evict = names.fold(Suggestion::kapr("evict"), Suggestion::operand).in_namespace(&self.runner.namespace);
+        evict.has_operands().then(|| evict.with_flags(surge).with_flags(mode).with_flags(on_failure))
+    }
+}
