@@ -36,6 +36,7 @@
 pub mod adoption;
 mod compacted;
 mod entry;
+mod generations;
 mod persistence;
 mod pod;
 mod rescue;

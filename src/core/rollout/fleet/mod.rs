@@ -8,6 +8,7 @@ pub(crate) mod common_cause;
 mod event;
 pub(crate) mod overlaps;
 pub(crate) mod promotion;
+mod requests_delta;
 mod waves;
 
 pub use event::RequestsDelta;

@@ -2,6 +2,7 @@
 
 mod admission;
 mod conclusion;
+mod drivers;
 mod next_commands;
 mod owners;
 mod polling;
@@ -464,45 +465,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn on_disconnected(&mut self, reason: &str) {
         if !std::mem::replace(&mut self.is_disconnected, true) {
             self.notice(Level::Warning, format!("watch failed: {reason}"));
-        }
-    }
-
-    /// Switches to request mode because the cluster's controllers or another driver took over.
-    fn yield_to(&mut self, other: &str) {
-        self.spec.mode = Mode::Request;
-        for slot in self.pods.values_mut() {
-            slot.eviction.stop_driving();
-            slot.dirty = true;
-        }
-        let message = format!("{other} is now driving the evictions");
-        self.emit(&Event::Mode { mode: Mode::Request, message });
-    }
-
-    /// Falls back to drive mode, or stops, if no controller responds.
-    fn check_controllers(&mut self, now: Timestamp) {
-        let stalled_since = self.pods.values().filter_map(|slot| slot.stalled_since).min();
-        if self.spec.mode != Mode::Request || stalled_since.is_none_or(|since| elapsed(since, now) < CONTROLLER_TIMEOUT)
-        {
-            return;
-        }
-        let problem = "no eviction controller responds";
-        match self.spec.fallback.clone() {
-            Ok(()) => {
-                self.spec.mode = Mode::Drive;
-                for slot in self.pods.values_mut() {
-                    let observation = self.cache.observe(&slot.eviction.target, now);
-                    // No controller started these evictions, so requeue them under `--max-unavailable`.
-                    slot.eviction.requeue(&observation);
-                    slot.eviction.drive(&observation);
-                    (slot.dirty, slot.stalled_since) = (true, None);
-                }
-                let message = format!("{problem}: switching to drive mode");
-                self.emit(&Event::Mode { mode: Mode::Drive, message });
-            }
-            Err(why_no_fallback) if self.stopped.is_none() => {
-                self.stop(EvictStopReason::Refused { message: format!("{problem}, and {why_no_fallback}") });
-            }
-            Err(_) => {}
         }
     }
 }
