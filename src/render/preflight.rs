@@ -121,7 +121,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
         E::Branch { workload, objection } => branch::hints(workload, objection),
         E::NoEligiblePods { corrected: Some(rollout), reasons, .. } if reasons.len() == 1 => {
-            vec![hint!["to keep the QoS class: ", (**rollout).clone()]]
+            vec![hint!["to keep the QoS class, add your other flags to: ", (**rollout).clone()]]
         }
         E::NoEligiblePods { workload, reasons, .. } => match &reasons[..] {
             [(_, _, reason)] => Vec::from_iter(status_hint(workload, reason)),

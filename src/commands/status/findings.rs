@@ -31,7 +31,7 @@ pub(super) struct Throttling {
     pub memory: BTreeMap<WorkloadRef, BTreeMap<String, RecentMemory>>,
     /// Set if Prometheus has failed, and `gap` does not say so.
     pub memory_gap: Option<String>,
-    was_read: bool,
+    pub was_read: bool,
 }
 
 impl Throttling {
@@ -74,6 +74,7 @@ pub(super) async fn read_throttling(
         .iter()
         .filter(|(workload, limited)| !limited.is_covered_by(by_workload.get(*workload).unwrap_or(&BTreeMap::new())));
     let names = name_list(unknown.map(|(workload, _)| workload.label(args.selection.shows_namespaces())), MAX_NAMES);
+    let was_read = result.is_ok();
     let failure = result.as_ref().err().filter(|_| names.is_empty());
     let memory_gap = failure.map(|error| format!("OOM kills of worker processes were not checked: {error}"));
     let reason = match result {
@@ -84,7 +85,7 @@ pub(super) async fn read_throttling(
         Ok(()) => "Prometheus has no data since the last change of the pods".to_owned(),
     };
     let gap = (!names.is_empty()).then(|| format!("throttling was not checked for {names}: {reason}"));
-    Ok(Throttling { by_workload, gap, memory, memory_gap, was_read: true })
+    Ok(Throttling { by_workload, gap, memory, memory_gap, was_read })
 }
 
 /// Replaces a suggested raise that `rollout` would refuse. A preflight that cannot be read changes nothing.

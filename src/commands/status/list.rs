@@ -160,7 +160,7 @@ impl Listing {
             let overview = overview(args, session, &inventory, &mut listing.runs, &names).await?;
             if args.exits_on_trouble() {
                 listing.has_trouble = overview.in_trouble().next().is_some() || !overview.others_in_trouble.is_empty();
-                listing.is_partial = !inventory.gaps.is_empty();
+                listing.is_partial = !inventory.gaps.is_empty() || overview.has_failed_query;
             }
             listing.overview = Some(overview).filter(|_| !has_only_runs);
         }
@@ -282,7 +282,11 @@ async fn overview(
     let now = session.clock.now();
     let no_record = Record::default();
     let runs = runs.iter().map(|row| (&row.uid, row)).collect::<BTreeMap<_, _>>();
-    let mut overview = Overview { lacks_throttling: !args.verify || throttling.gap.is_some(), ..Overview::default() };
+    let mut overview = Overview {
+        lacks_throttling: !args.verify || throttling.gap.is_some(),
+        has_failed_query: args.verify && !throttling.was_read,
+        ..Overview::default()
+    };
     for listed in inventory.workloads.values() {
         let ListedWorkload { view, pods, .. } = listed;
         let reports = throttling.added_to(inventory.reports.of(&view.reference), &view.reference);

@@ -161,6 +161,10 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         status.next = Next::default();
     }
     let exit = print_status(args, session, &status, follow_up.as_ref(), &pending, &detached)?;
+    if args.exits_on_trouble() && args.verify && !status.reports.is_verified {
+        return Ok(exit.max(Exit::PartiallyDone));
+    }
+
     let is_in_trouble = args.exits_on_trouble() && status.troubles.iter().any(|trouble| trouble.kind.is_trouble());
     Ok(if is_in_trouble || (args.exit_code.is_some() && needs_attention) {
         exit.max(Exit::ChangesPending)

@@ -110,7 +110,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     }
     for error in preflight.errors(spec) {
         if let PreflightError::NoEligiblePods { corrected: Some(rollout), .. } = error {
-            page.hints("note", [hint!["to keep the QoS class: ", *rollout]]);
+            page.hints("note", [hint!["to keep the QoS class, add your other flags to: ", *rollout]]);
         }
     }
     if let Some(denial) = preflight.record.denial(&revision) {

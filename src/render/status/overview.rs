@@ -25,6 +25,8 @@ pub(crate) struct Overview {
     pub others_in_trouble: Vec<String>,
     /// Throttling was not checked for every workload.
     pub lacks_throttling: bool,
+    /// `--verify` could not ask Prometheus.
+    pub has_failed_query: bool,
     /// `None` for trouble first, and then the largest unused requests.
     pub order: Option<SortBy>,
 }

@@ -363,8 +363,12 @@ impl WorkloadOutcome {
         Self {
             outcome: result.outcome.clone(),
             reason,
-            next: result.next.iter().find(|next| next.purpose != Purpose::KeepEarlier).cloned(),
-            follow_up_flags: result.next.iter().find(|next| next.is_follow_up()).map(|check| check.flags.clone()),
+            next: result.next.iter().find(|next| next.purpose != Purpose::KeepEarlier && !next.measures()).cloned(),
+            follow_up_flags: result
+                .next
+                .iter()
+                .find(|next| next.is_follow_up() || next.measures())
+                .map(|check| check.flags.clone()),
             remaining_edit: result.remaining_edit.clone(),
             other_decreases: result.other_decreases.clone(),
             owner: result.owner.clone(),

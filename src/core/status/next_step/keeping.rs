@@ -1,9 +1,11 @@
 //! The steps that bring the pods and the template to the same validated values.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::result::follow_up_of;
 use super::{CurrentState, Next, NextStep, Observed};
+use crate::core::base::time::elapsed;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, contains_values, format_set_flags};
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::suggestion::{Purpose, Suggestion, Verb, merge_branch};
@@ -17,6 +19,10 @@ use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{LapseReason, Standing, Todo, lowered};
 use crate::core::rollout::adopt::AdoptableValues;
 use crate::core::status::remedy::RemedyFacts;
+
+/// The shortest times after which `status --verify` can see throttling or OOM kills, and pressure.
+const WINDOW_FOR_LIMITS: Duration = Duration::from_mins(2);
+const WINDOW_FOR_REQUESTS: Duration = Duration::from_mins(10);
 
 /// Admission's recorded objection to the values that are left to keep. The last of their runs has asked about all.
 pub(crate) fn admission_objection(record: &Record, standing: &Standing) -> Option<String> {
@@ -79,7 +85,11 @@ impl CurrentState<'_> {
                 }
             },
         };
-        Some(step.or(self.rollback(run)))
+        let is_too_early = self.observed.reports.is_verified && step.commands().iter().any(Suggestion::measures);
+        let seconds = self.time_until_measurable(run).as_secs();
+        let edit = (is_too_early && seconds > 0)
+            .then(|| format!("it is too early to measure the values; check again in {seconds}s"));
+        Some(Next { edit, ..step.or(self.rollback(run)) })
     }
 
     /// For cuts that had no analysis although there is a Prometheus, unless this view has just measured them.
@@ -89,12 +99,21 @@ impl CurrentState<'_> {
         let cuts = lowered(&run.started.target, &run.distinct_baselines());
         let is_unchecked = run.is_validated() && !policy.verify && !policy.analysis.is_enabled();
         let is_measured = reports.is_verified
+            && self.time_until_measurable(run).is_zero()
             && cuts.settings().all(|cut| {
                 cut.slot.key != ResourceKey::LimitsCpu || reports.throttled.contains_key(&cut.slot.container)
             });
 
         let command = follow_up_of(run, &workload.reference).filter(|_| is_unchecked && !is_measured)?;
         Some(command.with_purpose(Purpose::Measure))
+    }
+
+    fn time_until_measurable(&self, run: &Run) -> Duration {
+        let cuts = lowered(&run.started.target, &run.distinct_baselines());
+        let needed =
+            if cuts.settings().all(|cut| cut.slot.key.is_limit()) { WINDOW_FOR_LIMITS } else { WINDOW_FOR_REQUESTS };
+        let last_resize = self.replicas().filter_map(|pod| pod.resized_at).max().unwrap_or(run.at);
+        needed.saturating_sub(elapsed(last_resize, self.observed.now))
     }
 
     /// A deploy has replaced the validated values. A stale manifest does that by accident.
