@@ -317,7 +317,7 @@ fn tests_sleep_only_in_polling_loops() {
     for source in sources().iter().filter(|source| source.layer().is_none() && !is_this_file(source)) {
         // Benchmarks measure time, and the fault-injecting proxy is slow on purpose.
         let slow_on_purpose = source.path.starts_with("benches") || source.path.ends_with("proxy.rs");
-        let paused = ["start_paused = true", "start_paused(true)", "paused_runtime()"]
+        let paused = ["start_paused = true", "start_paused(true)", "paused_runtime()", "on_paused_clock("]
             .iter()
             .any(|marker| source.text.contains(marker));
         if paused || slow_on_purpose {

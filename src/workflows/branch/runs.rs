@@ -120,13 +120,17 @@ async fn merged_into(findings: &[Finding], reader: &BranchReader) -> CommandResu
 
     let known = findings.iter().find(|finding| finding.has_source).map(|finding| Arc::clone(&finding.deployed));
     let deployed = if known.is_some() { known } else { reader.default_deployed().await? };
+    let has_open_cut = findings
+        .iter()
+        .flat_map(|finding| &finding.steps)
+        .any(|step| matches!(step, Undo::Stays { .. } | Undo::Foreign { .. }));
     // After a squash, a later edit of the same lines hides the merge from git.
     let has_merged_run =
         findings.iter().flat_map(|finding| &finding.steps).any(|step| matches!(step, Undo::Merged { .. }));
     Ok(deployed.filter(|deployed| {
         has_merged_run
             || matches!(deployed.checkout, Checkout::Merged { .. })
-            || (deployed.checkout.is_deployed_branch() && !findings.is_empty())
+            || (deployed.checkout.is_deployed_branch() && !findings.is_empty() && !has_open_cut)
     }))
 }
 

@@ -7,6 +7,7 @@ const CLI: &[&str] = &["environment", "args", "ui", "session"];
 const WORKFLOWS: &[&str] = &[
     "manifest_input",
     "named_pods",
+    "bare_names",
     "selection",
     "records",
     "fitting",

@@ -101,9 +101,9 @@ async fn suggestions_repeat_the_kubeconfig_and_data_does_not() {
 async fn persist_status_repeats_the_context() {
     let workdir = TestDir::new();
     let _cluster = staging_cluster(&workdir).await;
-    let rollout = run(&workdir, &format!("{ROLLOUT} --persist=AdmissionOnNextPodTemplateChange"), CONTEXT_FLAG);
+    let rollout = run(&workdir, ROLLOUT, CONTEXT_FLAG);
     assert_eq!(rollout.code, Some(0), "{rollout:?}");
-    assert_suggests(&run(&workdir, "persist status deploy/web", CONTEXT_FLAG).stdout, "persist clear");
+    assert_suggests(&run(&workdir, "persist status deploy/web", CONTEXT_FLAG).stdout, "adopt");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,9 +51,9 @@ async fn plan_and_summary_show_the_values_of_new_pods() {
     assert!(one_line(&planned.stdout).contains(note), "{planned:?}");
     let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat());
     assert!(one_line(&output.stderr).contains(note), "{output:?}");
-    assert!(one_line(&output.stdout).contains("New pods still get 100m CPU."), "{output:?}");
+    assert!(one_line(&output.stdout).contains("New pods still get a CPU request of 100m."), "{output:?}");
     let undone = run(&["rollback", "deploy/web", "--yes"]);
-    let reapplied = "The next template change applies 150m CPU, as before this run.";
+    let reapplied = "The next template change applies a CPU request of 150m, as before this run.";
     assert!(one_line(&undone.stdout).contains(reapplied), "{undone:?}");
 
     let argo = r#"{"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}}"#;

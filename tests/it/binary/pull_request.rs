@@ -141,7 +141,7 @@ async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
     team.tree.git(&["commit", "--quiet", "--amend", "--message=Squash"]);
     team.tree.git(&["push", "--quiet", "--force", "origin", "main"]);
     team.tree.git(&["switch", "--quiet", "resize"]);
-    assert!(words(&team.kapr(ROLLBACK, 0)).contains("run 3 is merged, and stays"));
+    assert!(words(&team.kapr(ROLLBACK, 0)).contains("nothing was undone: the values are merged"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,7 +154,7 @@ async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
 
     // Merged, but not yet in the template.
     edit(&team, "cpu: 100m", "cpu: 50m");
-    assert_has(&team.kapr(ROLLBACK, 0), &["nothing to roll back"]);
+    assert_has(&team.kapr(ROLLBACK, 0), &["nothing was undone"]);
 }
 
 #[rstest]

@@ -109,7 +109,7 @@ async fn an_abort_restores_the_previous_policy() {
     assert_eq!(admission_policies(&harness), [Value::Null; 0]);
     let result = harness.process("bob").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "bob@test".into() }));
-    assert!(result.new_pod_values.is_empty(), "new pods get the persisted values: {:?}", result.new_pod_values);
+    assert_eq!(serde_json::json!(result.new_pod_values)["app"]["requests"]["cpu"], "150m", "the persisted value");
     assert_eq!(admission_policies(&harness), before);
 }
 

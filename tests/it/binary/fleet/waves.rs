@@ -20,7 +20,7 @@ async fn values_that_failed_in_one_wave_never_reach_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_an_abort_left_in_one_wave_never_reach_the_next() {
+async fn values_that_an_abort_left_in_one_wave_get_a_new_run() {
     let workdir = TestDir::new();
     let [_one, two] = two_clusters(&workdir).await;
     let in_one = |line: &str| {
@@ -42,5 +42,8 @@ async fn values_that_an_abort_left_in_one_wave_never_reach_the_next() {
     let resized = |name| {
         two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
     };
-    assert_eq!((output.code, resized("/w0-"), resized("/w1-")), (Some(8), false, true), "{output:?}");
+    assert_eq!((output.code, resized("/w0-"), resized("/w1-")), (Some(0), true, true), "{output:?}");
+    let status = serde_json::from_str::<Value>(&in_one("status deploy/w0 -o=json").stdout).unwrap();
+    assert_eq!(status["run"]["run"], 2);
+    assert_eq!(status["run"]["state"], "ValidatedWithoutPersistence");
 }
