@@ -229,6 +229,7 @@ pub(crate) fn incomplete(incomplete: Incomplete) -> String {
 }
 
 /// The error message and its hints.
+#[expect(clippy::too_many_lines, reason = "one arm for each error")]
 pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<Hint>) {
     let verb = label_of(action).to_lowercase();
     let history = || vec![command("history", workload).into()];

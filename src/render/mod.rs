@@ -251,7 +251,7 @@ mod tests {
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         assert!(
-            stdout.text().starts_with("✔ 11 pods now have 250m CPU and a memory limit of 256Mi\n"),
+            stdout.text().starts_with("✔ 11 pods now have a CPU request of 250m and a memory limit of 256Mi\n"),
             "{}",
             stdout.text()
         );

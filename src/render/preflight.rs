@@ -106,6 +106,7 @@ fn status_hint(workload: &WorkloadRef, reason: &IneligibleReason) -> Option<Hint
 }
 
 /// The suggested next steps for an error.
+#[expect(clippy::too_many_lines, reason = "one arm for each error")]
 pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
     use PreflightError as E;
     let single = |hint: &str| vec![hint.into()];

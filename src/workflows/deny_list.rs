@@ -25,7 +25,8 @@ impl DenyList {
     }
 
     pub(crate) async fn of(session: &Session, reference: &WorkloadRef, record: Record) -> CommandResult<Self> {
-        let WorkloadState { record, standing, .. } = WorkloadState::read(session, reference, record, false).await?;
+        let WorkloadState { record, standing, .. } =
+            Box::pin(WorkloadState::read(session, reference, record, false)).await?;
         Ok(Self { record, timelines: standing.timelines })
     }
 

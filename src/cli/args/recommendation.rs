@@ -9,6 +9,7 @@ use crate::core::preflight::recommender::Delivery;
 
 /// The source of the recommendations.
 #[derive(Args, Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct SourceArgs {
     #[command(flatten)]
     pub selection: SelectionArgs,

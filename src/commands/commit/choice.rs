@@ -134,11 +134,12 @@ impl Chooser<'_> {
         evidence: CommitEvidence,
     ) -> CommandResult<Choice> {
         if !is_undo {
-            return self.place(present, values, evidence).await;
+            return Box::pin(self.place(present, values, evidence)).await;
         }
 
         let planner = self.planner.allowing_followers(true);
-        let mut choice = Chooser { planner: &planner, ..*self }.restore(present, &values, &evidence).await?;
+        let chooser = Chooser { planner: &planner, ..*self };
+        let mut choice = Box::pin(chooser.restore(present, &values, &evidence)).await?;
         if let Choice::Placed(item) = &mut choice {
             item.undo.clone_from(&present.undo);
             let lower = lowered(&values, present.workload.iter().map(|live| &live.template));

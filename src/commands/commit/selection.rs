@@ -30,12 +30,12 @@ pub(super) struct Selection {
 /// If workloads were named on the command line, a failure ends the command.
 pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResult<Selection> {
     let read = async |workload: &WorkloadRef, record| {
-        let mut present = WorkloadState::read(
+        let mut present = Box::pin(WorkloadState::read(
             session,
             workload,
             record,
             !args.selection.workload.is_empty() && args.selection.from.is_none(),
-        )
+        ))
         .await?;
         match present.pods_error.take().filter(|_| !args.allow_unhealthy && !present.standing.validated.is_empty()) {
             Some(error) => Err(CommandError::from(error).hint("--allow-unhealthy commits without the health recheck")),

@@ -86,12 +86,6 @@ impl Scenario {
         };
         Some(match self {
             Self::Evict | Self::Fleet | Self::Recommend => return None,
-            Self::Canary => Script {
-                intro: "The 11 pods use 280m of CPU each, with a limit of 400m. First, try a limit that is far too low.",
-                set_value: "app=limits.cpu=100m",
-                annotations: "{sandbox.kapr.dev/cpu-demand: 280m, sandbox.kapr.dev/request-rate: '100', sandbox.kapr.dev/metrics-lag: 1s}",
-                ..self.analysis_script(defaults)
-            },
             Self::Healthy => Script {
                 intro: "A recommender reports that the 11 pods request too little CPU: 100m should be 250m. \
                         Their memory limit is raised as well.",
@@ -137,7 +131,7 @@ impl Scenario {
                            pod was changed, and the revision is denied.",
                 ..defaults
             },
-            Self::Throttled | Self::NoData => self.analysis_script(defaults),
+            Self::Canary | Self::Throttled | Self::NoData => self.analysis_script(defaults),
             Self::Adopt | Self::Persist => self.persistence_script(defaults),
         })
     }
@@ -181,13 +175,23 @@ impl Scenario {
                 ..defaults
             };
         }
-        Script {
+        let throttled = Script {
             intro: "The 11 pods use 200m of CPU each. A recommender suggests a limit of 120m, which is too low.",
             set_value: "app=limits.cpu=120m",
             expected_exit: Exit::RolledBack,
             epilogue: "The throttling was above the threshold, far above the pods that were not resized, \
                        and seen in two non-overlapping windows, so the analysis failed. The revision is denied.",
             ..defaults
+        };
+        if self != Self::Canary {
+            return throttled;
+        }
+
+        Script {
+            intro: "The 11 pods use 280m of CPU each, with a limit of 400m. First, try a limit that is far too low.",
+            set_value: "app=limits.cpu=100m",
+            annotations: "{sandbox.kapr.dev/cpu-demand: 280m, sandbox.kapr.dev/request-rate: '100', sandbox.kapr.dev/metrics-lag: 1s}",
+            ..throttled
         }
     }
 }

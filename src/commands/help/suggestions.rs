@@ -121,7 +121,7 @@ mod tests {
     #[case("rolout", "'rollout'", "rollback")]
     fn foreign_verbs_suggest_the_kapr_equivalent(#[case] word: &str, #[case] want: &str, #[case] unwanted: &str) {
         let error = crate::commands::command().try_get_matches_from(["kubectl-kapr", word]).unwrap_err();
-        let shown = with_tip(error).to_string();
+        let shown = with_tip(error, &[]).to_string();
         assert!(shown.contains(want) && !shown.contains(unwanted), "{shown}");
     }
 

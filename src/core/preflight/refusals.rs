@@ -63,9 +63,11 @@ pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Optio
 }
 
 fn within_qos_class(spec: &RunSpec, reason: &IneligibleReason) -> Option<Suggestion> {
+    let IneligibleReason::QosWouldChange { from, to } = reason else { return None };
+
     let mut values = spec.recommendation.containers().clone();
-    match reason {
-        IneligibleReason::QosWouldChange { from: "Guaranteed", .. } => {
+    match (*from, *to) {
+        ("Guaranteed", _) => {
             for container in values.values_mut() {
                 for (request, limit) in ResourceKey::PAIRS {
                     let amount = container.get(request).max(container.get(limit));
@@ -74,7 +76,7 @@ fn within_qos_class(spec: &RunSpec, reason: &IneligibleReason) -> Option<Suggest
                 }
             }
         }
-        IneligibleReason::QosWouldChange { from: "Burstable", to: "Guaranteed" } => {
+        ("Burstable", "Guaranteed") => {
             let first = values.settings().next()?;
             let gap = min_gap(first.slot.key);
             let amount = if first.slot.key.is_limit() { first.amount + gap } else { first.amount.checked_sub(gap)? };

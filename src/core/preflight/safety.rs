@@ -20,6 +20,7 @@ use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent findings")]
 pub struct SafetyChecks {
     /// Why the branch of `--from git` is refused.
     pub branch_refusal: Option<PreflightError>,

@@ -222,15 +222,10 @@ pub fn status(
     let record = view.and_then(|view| record.seen_persisted(view, now)).map_or(record, Arc::new);
     let run = record.run.as_ref();
     let reports = reports::Reports::default();
-    let observed = view.map(|workload| Observed {
-        workload,
-        record: &record,
-        holder: &holder,
-        reports: &reports,
-        server_minor,
-        now,
+    let state = view.map(|workload| {
+        let observed = Observed { workload, record: &record, holder: &holder, reports: &reports, server_minor, now };
+        CurrentState::of(observed, observation.pods.values())
     });
-    let state = observed.map(|observed| CurrentState::of(observed, observation.pods.values()));
     let next = state.as_ref().map(|state| state.next_step(&remedy::RemedyFacts::default())).unwrap_or_default();
     let remedy = state.as_ref().and_then(|state| state.remedy(&remedy::RemedyFacts::default()));
     let (standing, final_check, troubles) = match state {

@@ -48,6 +48,7 @@ use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::refusals::restart_blocked;
 use crate::core::preflight::{DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec};
 use crate::core::record::journal::{Append, Record, Run};
+use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::effect::Resize;
 use crate::metrics::PrometheusClients;
@@ -147,15 +148,11 @@ impl PreflightRunner<'_> {
         workload.conflicting_controllers.extend(controllers);
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
-        let owned = pods.iter().filter(|pod| workload.owns(pod));
         let safety = self.safety_checks(&workload, &record, &pods, spec).await?;
         let policy = spec.paced_policy(&safety, &record);
         let before = safety.by_hand.pods_before(&pods, &workload.template);
-        let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| {
-            let owned = before.iter().filter(|pod| workload.owns(pod));
-            plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor)
-        });
-        let plan = plan(&workload, owned, spec.recommendation.containers(), &policy, self.version.minor);
+        let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| self.plan(&workload, &before, spec, &policy));
+        let plan = self.plan(&workload, &pods, spec, &policy);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let dry_runs = self.dry_runs(&workload, &plan, &pods, depth);
         let (dry_runs, nodes, quotas, node_autoscaler, (heap_checks, oversized_volumes), usage) = tokio::join!(
@@ -195,6 +192,11 @@ impl PreflightRunner<'_> {
         self.check_plan(&mut preflight, spec, pods, depth).await?;
         preflight.notices.extend(usage.err().filter(|_| preflight.usage.is_empty()).map(|reason| reason.to_string()));
         Ok((preflight, record_version))
+    }
+
+    fn plan(&self, workload: &WorkloadView, pods: &[PodView], spec: &RunSpec, policy: &Policy) -> Plan {
+        let owned = pods.iter().filter(|pod| workload.owns(pod));
+        plan(workload, owned, spec.recommendation.containers(), policy, self.version.minor)
     }
 
     /// The team's keys that have no effect, and those that `spec` disregards. `recommend` handles both itself.

@@ -132,9 +132,9 @@ mod tests {
         assert_eq!(
             measurement_lines(&measurement, Decimal::ONE),
             [
-                "  1970-01-01T00:00:00Z  Fail; canary 0.40 (3 pods, 1 fail), threshold 0.25",
-                "  █████┃██············ ✖ web-a 0.40, cutoff 0.25",
-                "  ?????┃??????????????   web-b no series in Prometheus, cutoff 0.25",
+                "  1970-01-01T00:00:00Z  Fail; canary 40% (3 pods, 1 fail), threshold 25%",
+                "  █████┃██············ ✖ web-a 40%, cutoff 25%",
+                "  ?????┃??????????????   web-b no series in Prometheus, cutoff 25%",
                 "                         1 more pod measured but not recorded",
             ]
         );

@@ -1,12 +1,10 @@
 //! The commands that undo a merged branch: `git revert` on a new branch, and then the ordinary loop.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::deployed::Deployed;
 use crate::cli::args::git::checkout_flags;
 use crate::cli::session::Session;
-use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
 use crate::core::model::suggestion::{Program, Suggestion, command, from_git};
 use crate::core::model::workload::WorkloadRef;

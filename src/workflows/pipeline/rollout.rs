@@ -73,13 +73,7 @@ pub(crate) async fn preflight(
         warn(&[format!("{}: {note}", spec.recommendation.workload)]);
     }
     if !report.has_work(spec) {
-        if spec.policy.verify_startup.is_some() {
-            let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload).to_data();
-            warn(&[format!(
-                "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
-            )]);
-        }
-        warn(report.safety.startup_warning.clone().filter(|_| spec.policy.verify).as_slice());
+        warn_of_unchecked_startup(spec, &report, warn);
         return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
     let reference = spec.recommendation.workload.clone();
@@ -163,4 +157,15 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))
         .fields("time", min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
+}
+
+/// Without work to do, the startup check does not run either.
+fn warn_of_unchecked_startup(spec: &RunSpec, report: &PreflightReport, warn: Warn<'_>) {
+    if spec.policy.verify_startup.is_some() {
+        let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload).to_data();
+        warn(&[format!(
+            "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
+        )]);
+    }
+    warn(report.safety.startup_warning.clone().filter(|_| spec.policy.verify).as_slice());
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
-pub use super::generations::Generations;
+pub(crate) use super::generations::Generations;
 use super::rescue::{OomKill, Rescue};
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};

@@ -11,10 +11,8 @@ pub use super::requests_delta::RequestsDelta;
 use crate::core::analysis::auto;
 use crate::core::analysis::usage::{UsageHistory, UsageRisk};
 use crate::core::base::exit::Exit;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::suggestion::{Purpose, Suggestion};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::plan::Plan;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
@@ -154,17 +152,6 @@ impl FleetMember {
             let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
             run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
         };
-        // Pods that an abort left at the values need no change, but only the template would vouch for them.
-        let requested = spec.recommendation.containers();
-        let was_aborted = preflight.record.run.as_ref().is_some_and(|run| {
-            matches!(run.outcome(), Some(RunOutcome::Aborted { .. }))
-                && run.steps.iter().any(|step| step.passed.is_none())
-                && requested.iter().any(|(name, values)| {
-                    let aborted = run.started.target.get(name).copied().unwrap_or_default();
-                    values.present().any(|(key, value)| aborted.get(key) == Some(value))
-                })
-                && !preflight.workload.new_pods_have(requested)
-        });
         let shortage = preflight.shortages().first().map(ToString::to_string);
         let ((policy, not_checked), is_single) =
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
@@ -195,7 +182,8 @@ impl FleetMember {
             lacks_capacity: shortage.is_some(),
             doubt: (!preflight.safety.unhealthy.is_empty())
                 .then_some("its pods have crashed at their values")
-                .or(was_aborted.then_some("an aborted run left the values unvalidated; run rollback first")),
+                .or(was_aborted(preflight, spec)
+                    .then_some("an aborted run left the values unvalidated; run rollback first")),
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             run_origin: None,
@@ -427,4 +415,18 @@ pub(crate) struct FleetItem {
     pub member: FleetMember,
     #[serde(flatten)]
     pub outcome: WorkloadOutcome,
+}
+
+/// Pods that an abort left at the values need no change, but only the template would vouch for them.
+fn was_aborted(preflight: &PreflightReport, spec: &RunSpec) -> bool {
+    let requested = spec.recommendation.containers();
+    preflight.record.run.as_ref().is_some_and(|run| {
+        matches!(run.outcome(), Some(RunOutcome::Aborted { .. }))
+            && run.steps.iter().any(|step| step.passed.is_none())
+            && requested.iter().any(|(name, values)| {
+                let aborted = run.started.target.get(name).copied().unwrap_or_default();
+                values.present().any(|(key, value)| aborted.get(key) == Some(value))
+            })
+            && !preflight.workload.new_pods_have(requested)
+    })
 }

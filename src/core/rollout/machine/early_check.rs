@@ -18,7 +18,7 @@ use crate::core::analysis::verdict::blame::{self, UNKNOWN_CAUSE};
 use crate::core::analysis::verdict::clear_harm::Confirmed;
 use crate::core::analysis::verdict::early;
 use crate::core::analysis::verdict::message::failure_message;
-use crate::core::base::time::{after, elapsed};
+use crate::core::base::time::after;
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::record::journal::{Entry, PodDisposition, Stage};
 use crate::core::record::run::cause::Cause;

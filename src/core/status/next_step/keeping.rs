@@ -72,18 +72,17 @@ impl CurrentState<'_> {
             Todo::Keep | Todo::Restore if record.pending_persistence().is_some() => {
                 NextStep::Deploy(self.command("persist status"))
             }
-            Todo::Keep | Todo::Restore => match controlling_operator(workload) {
-                Some(owner) => {
+            Todo::Keep | Todo::Restore => {
+                if let Some(owner) = controlling_operator(workload) {
                     let object = format!("{}.{}/{}", owner.kind.to_ascii_lowercase(), owner.group, owner.name);
                     NextStep::EditOwner(
                         Suggestion::kubectl("edit").operand(object).in_namespace(&workload.reference.namespace),
                     )
-                }
-                None => {
+                } else {
                     let commands = self.measurement(run).into_iter().chain(self.keep_commands(run, facts));
                     self.resize_before_adoption(run).unwrap_or_else(|| NextStep::Keep(commands.collect()))
                 }
-            },
+            }
         };
         let is_too_early = self.observed.reports.is_verified && step.commands().iter().any(Suggestion::measures);
         let seconds = self.time_until_measurable(run).as_secs();

@@ -5,10 +5,8 @@ use super::polling::ApiResponse;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::base::level::Level;
 use crate::core::eviction::requester::DesiredEviction;
-use crate::core::eviction::surge::route::SurgePolicy;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::Target;
-use crate::core::model::suggestion::Suggestion;
 use crate::engine::eviction::OnResponderFailure;
 
 #[derive(Default)]
