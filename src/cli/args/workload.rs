@@ -167,10 +167,11 @@ pub(crate) fn is_bare_name(word: &str) -> bool {
     is_valid_name(word, 253) && !is_type && !is_verb
 }
 
-/// For a verb of `kubectl rollout` in the place of a workload.
+/// For a verb of `kubectl rollout`, or another word that is mistaken for a workload.
 fn tip_for_verb(word: &str) -> Option<&'static str> {
     match word {
         "undo" => Some(UNDO),
+        "all" => Some("`kubectl kapr status` lists all workloads; as a value, it needs the `=`: --exit-code=all"),
         "pause" | "resume" => Some(PAUSE),
         "restart" => Some("`kubectl kapr evict TYPE/NAME` replaces the pods of a workload"),
         _ => None,

@@ -81,6 +81,11 @@ impl RecentMemory {
         containers
     }
 
+    /// Whether the usage without page cache is known.
+    pub(crate) const fn is_measured(self) -> bool {
+        self.needed.is_some()
+    }
+
     /// Whether only page cache brings the container near this limit.
     pub(super) fn has_room_below(self, limit: u64) -> bool {
         self.needed.is_some_and(|needed| !is_near_limit(needed, limit))

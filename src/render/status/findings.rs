@@ -126,6 +126,14 @@ fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
         }
         Remedy::LowerRequest(change) => format!("Add a node. Or, if less is enough, {change}"),
         Remedy::DeletePods(_) => "The template has changed since. To replace the pod".to_owned(),
+        Remedy::AddHeadroom(raise)
+            if raise
+                .values
+                .keys()
+                .all(|name| status.reports.memory.get(name).is_some_and(|memory| memory.is_measured())) =>
+        {
+            "That is not page cache. To raise the limit".to_owned()
+        }
         Remedy::AddHeadroom(_) => "Unless that is page cache, raise the limit".to_owned(),
         Remedy::Inspect(_) => "To find the cause".to_owned(),
     };

@@ -31,7 +31,7 @@ impl Overview {
                 problem(row),
             ]);
         }
-        table.fit(line_width, Spare { columns: &[], prose: &["PROBLEM"] });
+        table.fit(line_width, Spare { columns: &["READY"], prose: &["PROBLEM"] });
         table.to_string()
     }
 }
