@@ -124,7 +124,7 @@ impl NamespacePlan {
         let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
         let mut warnings = refusals(selected);
         warnings.extend(without_surge(selected));
-        warnings.extend(surge::new_node_warning(args, session, lifecycle, selected).await);
+        warnings.extend(surge::new_node_warning(args, session, lifecycle, namespace, selected).await);
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
             let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
             warnings

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use futures::stream::{StreamExt as _, iter};
 
-use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
+use super::responders::FailureFlag;
 use super::selection::SelectedPods;
+use super::{EvictArgs, ModeFlag};
 use crate::cli::args::rollout::DryRun;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::eviction::client::KubeLifecycle;
@@ -17,6 +18,7 @@ use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
 use crate::cluster::resources::pod_config;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
+use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::capacity::surge::MAX_NODES;
 use crate::core::preflight::capacity::trial_room::open_nodes;
 use crate::engine::eviction::SurgePlan;
@@ -113,6 +115,7 @@ pub(super) async fn new_node_warning(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
+    namespace: &str,
     selected: &SelectedPods,
 ) -> Option<String> {
     let mut by_workload = BTreeMap::<_, Vec<_>>::new();
@@ -142,5 +145,19 @@ pub(super) async fn new_node_warning(
         }
     }
 
-    (!waiting.is_empty()).then(|| format!("The replacement of {} needs a new node: its selectors, tolerations or anti-affinity rule out the present ones. kapr waits for an autoscaler.", format_pod_names(&waiting)))
+    if waiting.is_empty() {
+        return None;
+    }
+
+    let names = format_pod_names(&waiting);
+    let operands = waiting.iter().map(|pod| format!("pod/{}", pod.target.name));
+    let evict = operands.fold(Suggestion::kapr("evict"), Suggestion::operand).in_namespace(namespace);
+    let evict = evict.with_flags(if args.mode == ModeFlag::Api { " --mode api" } else { "" });
+    let stops = args.on_responder_failure == Some(FailureFlag::Stop);
+    let evict = evict.with_flags(if stops { " --on-responder-failure=stop" } else { "" });
+    Some(format!(
+        "The replacement of {names} needs a new node: its selectors, tolerations or anti-affinity rule out the \
+         present ones. kapr waits for an autoscaler. If you have none, first run: {}",
+        evict.to_data()
+    ))
 }

@@ -284,3 +284,11 @@ fn the_summary_keeps_failed_responders_and_warnings() {
         .event(now, &Event::Result(result));
     insta::assert_snapshot!(output.text());
 }
+
+#[test]
+fn a_command_in_the_live_view_can_be_pasted() {
+    let lines = super::tree::notice_lines("to finish, run: kubectl kapr evict pod/web-1 -n shop", 33, 3);
+
+    let shown = lines.iter().map(|line| line.render(33, false)).collect::<Vec<_>>();
+    assert_eq!(shown, ["⚠ to finish, run:", "  kubectl kapr evict pod/web-1 \\", "  -n shop"]);
+}

@@ -171,7 +171,7 @@ impl LiveView for Tree {
         let mut lines = self.header_lines(*started_at, started, now);
         let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
-            footer.extend(wrap_with_symbol("⚠", TextStyle::Attention, notice, columns, height / 4 + 1));
+            footer.extend(notice_lines(notice, columns, height / 4 + 1));
         }
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.pods.values().collect::<Vec<_>>();
@@ -211,4 +211,27 @@ fn state_counts(states: &[PodState]) -> String {
     }
     let parts = counts.iter().map(|(state, count)| format!("{count} {}", wording::pod_style(*state).2));
     parts.collect::<Vec<_>>().join(", ")
+}
+
+/// A live view cannot let the terminal wrap a line, so a command at the end continues its lines as a shell does.
+pub(super) fn notice_lines(notice: &str, columns: usize, max_lines: usize) -> Vec<Line> {
+    const CONTINUATION: &str = " \\";
+
+    let start =
+        notice.match_indices(": ").map(|(at, colon)| at + colon.len()).find(|at| text::starts_command(&notice[*at..]));
+    let (sentence, command) = notice.split_at(start.unwrap_or(notice.len()));
+    let mut lines = wrap_with_symbol("⚠", TextStyle::Attention, sentence.trim_end(), columns, max_lines);
+    if command.is_empty() {
+        return lines;
+    }
+
+    let parts = text::wrap(command, columns.saturating_sub(2 + CONTINUATION.len()), max_lines);
+    let is_whole = parts.join(" ") == command;
+    let shown = if is_whole {
+        parts.join(&format!("{CONTINUATION}\n"))
+    } else {
+        "the command that the result shows".to_owned()
+    };
+    lines.extend(shown.lines().map(|part| Line::new().with(TextStyle::Plain, format!("  {part}"))));
+    lines
 }

@@ -22,7 +22,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             .collect::<Vec<_>>();
         // Pods that have only waited for one without a node are left too.
         if !self.lacks_node() {
-            others.retain(|slot| self.failures.spared.contains(&slot.eviction.target));
+            others.retain(|slot| self.is_held_by_failure(slot));
         }
         self.eviction_of_left_pods().into_iter().chain(self.eviction_of(&others, policy)).collect()
     }
@@ -40,10 +40,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             && let Some(evict) = self.eviction_of_left_pods()
         {
             let names = waiting.join(", ");
-            let advice = format!(
-                "to finish without a surge, press Ctrl-C and run the command of the result: {}",
-                evict.to_data()
-            );
+            let advice = format!("to finish without a surge, press Ctrl-C and run: {}", evict.to_data());
             self.notice(Level::Warning, format!("no node takes the replacement of {names}; {advice}"));
         }
     }
@@ -84,8 +81,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             Some(SurgePolicy::Preferred) => " --surge=preferred",
         };
         let mode = if self.spec.mode == Mode::Api { " --mode api" } else { "" };
-        let stops =
-            matches!(self.spec.on_responder_failure, OnResponderFailure::Stop) || !self.failures.spared.is_empty();
+        let stops = matches!(self.spec.on_responder_failure, OnResponderFailure::Stop)
+            || pods.iter().any(|slot| self.is_held_by_failure(slot));
         let on_failure = if stops { " --on-responder-failure=stop" } else { "" };
 
         let names = pods.iter().map(|slot| format!("pod/{}", slot.eviction.target.name));

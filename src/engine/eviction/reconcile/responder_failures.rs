@@ -8,6 +8,7 @@ use crate::core::eviction::requester::DesiredEviction;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::Target;
 use crate::engine::eviction::OnResponderFailure;
+use crate::engine::eviction::pod_slot::PodSlot;
 
 #[derive(Default)]
 pub(super) struct Reactions {
@@ -15,8 +16,6 @@ pub(super) struct Reactions {
     pub new: Vec<PodUid>,
     /// Those about which the user is being asked.
     asked: Vec<PodUid>,
-    /// The pods that stay because of a failure.
-    pub spared: Vec<Target>,
 }
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
@@ -40,6 +39,14 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     pub(super) fn awaits_answer(&self, uid: &PodUid) -> bool {
         self.failures.asked.iter().any(|failed| self.pods[failed].workload == self.pods[uid].workload)
+    }
+
+    /// Whether a failure has stopped the pod's workload, or the question about it has had no answer.
+    pub(super) fn is_held_by_failure(&self, slot: &PodSlot) -> bool {
+        let siblings = self.pods.values().filter(|other| other.workload == slot.workload);
+        let is_stopped =
+            siblings.filter_map(|other| other.responder_failure.as_ref()).any(|failure| failure.stops_workload);
+        is_stopped || self.awaits_answer(&slot.eviction.target.uid)
     }
 
     pub(super) fn on_answer(&mut self, failed: &PodUid, goes_on: bool) {
@@ -67,7 +74,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let Some(slot) = self.pods.get_mut(&target.uid) else { continue };
             slot.eviction.withdraw(&reason, self.runner.clock.now());
             slot.dirty = true;
-            self.failures.spared.push(target);
         }
     }
 }
