@@ -322,7 +322,10 @@ mod tests {
 
     #[rstest]
     #[case(ControlAction::Resume, "change: app: requests.cpu 10m → 250m; pods: 5 (2 already started).")]
-    #[case(ControlAction::RollBack, "change: app: requests.cpu 250m → 10m; pods: 2, all at once.")]
+    #[case(
+        ControlAction::RollBack,
+        "change: app: requests.cpu 250m → 10m; goes down: app: requests.cpu 10m; pods: 2, all at once."
+    )]
     #[case(ControlAction::Abort, "pods: 2 of 5 pods keep their current values, and no other pod is resized.")]
     fn the_prompt_describes_the_effect(#[case] action: ControlAction, #[case] want: &str) {
         assert_eq!(effect(action, &record(Vec::new()).run.unwrap()), want);

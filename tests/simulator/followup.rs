@@ -32,7 +32,7 @@ impl Cluster {
         let cluster = Self::start().await;
         let line = format!("rollout deployment/web --set requests.cpu=100m --persist=adopt {QUICK}");
         let output = cluster.run(&line, 0).await;
-        assert!(!output.stdout.contains("--verify"), "no Prometheus is known yet: {output:?}");
+        assert!(output.stdout.contains("--verify"), "a Prometheus is discoverable: {output:?}");
         cluster
     }
 

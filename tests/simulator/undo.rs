@@ -108,7 +108,7 @@ async fn the_list_counts_the_restored_pods_after_a_rollback() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_prompt_promises_no_template_during_a_rolling_update() {
+async fn the_prompt_announces_that_a_stuck_deploy_replaces_pods() {
     let shop = Shop::with_web().await;
     shop.screen(CUT_CPU, 0).await;
     assert!(shop.screen("rollback deployment/web", 2).await.contains("restored too"));
@@ -119,7 +119,7 @@ async fn the_prompt_promises_no_template_during_a_rolling_update() {
     sleep(Duration::from_mins(2)).await;
 
     let prompt = shop.screen("rollback deployment/web", 2).await;
-    assert!(prompt.contains("rolling update") && !prompt.contains("restored too"), "{prompt}");
+    assert!(prompt.contains("The controller then replaces the pods") && !prompt.contains("restored too"), "{prompt}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -255,7 +255,7 @@ impl SelectionArgs {
         let ways = self.ways();
         let mut accepted = format!("select its workloads with {}", alternatives(forms.ways));
         if self.all && forms.when_empty == WhenEmpty::Everything {
-            accepted = format!("`kubectl kapr {command}` without --all already takes every workload of the namespace");
+            accepted = format!("leave out --all: `{command}` already takes every workload of the namespace");
         }
 
         if let Some(way) = ways.iter().find(|way| !forms.ways.contains(way)) {

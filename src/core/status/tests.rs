@@ -41,6 +41,7 @@ fn without_a_run_only_what_differs_is_shown() {
     assert_eq!(got.pods[0].drift, [want]);
     assert!(got.pods[0].is_lost_when_replaced());
     // In the spec, but not applied yet.
+    pod.generation = 2;
     if let Some(app) = pod.containers.get_mut("app") {
         app.actual = Some(testing::parse_resources("requests.cpu=25m,requests.memory=32Mi"));
     }

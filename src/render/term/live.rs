@@ -259,7 +259,7 @@ mod tests {
         term.live.tick(script.now());
         let screen = term.screen();
         assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
-        assert!(screen.contains("waiting 95s for node capacity"), "{screen}");
+        assert!(screen.contains("waiting at most 8m25s more for node capacity"), "{screen}");
         assert!(term.terminal.screen().hide_cursor());
     }
 

@@ -100,12 +100,16 @@ async fn a_job_gets_only_explicit_defaults(#[case] flags: &str, #[case] is_writt
 
 #[tokio::test(start_paused = true)]
 async fn one_quiet_window_does_not_clear_a_failure() {
+    /// Too little throttling for an early rollback.
+    const MILD_DEMAND: i64 = 165;
+
     let cluster = Cluster::web(2).await;
+    cluster.sandbox.behave(NAMESPACE, "", |pod| pod.cpu_demand = MILD_DEMAND);
     let sandbox = cluster.sandbox.clone();
     // The load falls after each failed window, and returns after each passed one.
     let on_event = Arc::new(move |event: &Value| {
         if event["look"]["evaluator"] == "cpu-throttling" {
-            let demand = if event["look"]["outcome"]["verdict"] == "Fail" { 145 } else { 200 };
+            let demand = if event["look"]["outcome"]["verdict"] == "Fail" { 145 } else { MILD_DEMAND };
             sandbox.behave(NAMESPACE, "", move |pod| pod.cpu_demand = demand);
         }
     });
@@ -125,7 +129,7 @@ async fn throttling_is_denied_even_without_a_control_group(#[case] replicas: usi
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 100%")).await;
     assert_eq!((exit_code, cluster.cpu_limits()), (3, vec!["400m".to_owned(); replicas]), "{output:?}");
     assert!(started.elapsed() < Duration::from_mins(12), "{:?}", started.elapsed());
-    assert!(output.stdout.contains("0.40 (cutoff 0.04)"), "{}", output.stdout);
+    assert!(output.stdout.contains("40% (cutoff 4%)"), "{}", output.stdout);
     assert_eq!(items(&cluster.status().await["denied"]).len(), 1);
 }
 
@@ -185,7 +189,9 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
     sleep(Duration::from_mins(minutes_between)).await;
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 1 -o json")).await;
     let baselines = throttling_measurements(&output).into_iter().map(|look| look["canary"]["past"].as_f64());
-    assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0); 2]), "{}", output.stderr);
+    // Beside a healthy control group, the first measurement decides.
+    let measurements = if ending == Some("rollback") && replicas > 1 { 1 } else { 2 };
+    assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0); measurements]), "{}", output.stderr);
 }
 
 /// The aborted run throttles the pod in half of its periods.
@@ -239,7 +245,7 @@ async fn a_heap_that_shrinks_at_the_next_start_is_not_checked(#[values("", "--ve
 async fn a_held_run_shows_its_numbers_and_offers_a_rollback_first() {
     let cluster = Cluster::web(1).await;
     let (_, Output { stdout, .. }) = cluster.run(&format!("{HARMFUL} --on-inconclusive hold")).await;
-    assert!(!stdout.contains('✔') && stdout.contains("cpu-throttling: canary 0.40, before 0.00"), "{stdout}");
+    assert!(!stdout.contains('✔') && stdout.contains("cpu-throttling: canary 40%, before 0%"), "{stdout}");
     for text in [stdout, cluster.run("status deployment/web").await.1.stdout] {
         let first_command = text.split("kubectl kapr ").nth(1).unwrap();
         assert!(first_command.starts_with("rollback") && text.contains("metrics: inconclusive"), "{text}");

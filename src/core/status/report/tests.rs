@@ -217,7 +217,7 @@ fn savings_are_priced(
 
 #[rstest]
 #[case::in_the_template("requests.cpu=100m", "InTemplate")]
-#[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/web -n shop")]
+#[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/api -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let run_report = report_of(&done(), &live_workload(template, &["requests.cpu=100m", "requests.cpu=100m"]));
     assert_eq!(
