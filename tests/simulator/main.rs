@@ -14,6 +14,7 @@ mod command_line;
 mod daemon_sets;
 #[cfg(test)]
 mod detection;
+#[cfg(test)]
 mod drain;
 #[cfg(test)]
 #[path = "../it/support/effort.rs"]
@@ -32,6 +33,7 @@ mod followup;
 mod generator;
 #[cfg(test)]
 mod habits;
+#[cfg(test)]
 mod harm;
 #[cfg(test)]
 mod holds;

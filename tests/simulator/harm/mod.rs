@@ -100,20 +100,17 @@ async fn a_job_gets_only_explicit_defaults(#[case] flags: &str, #[case] is_writt
 
 #[tokio::test(start_paused = true)]
 async fn one_quiet_window_does_not_clear_a_failure() {
-    /// Too little throttling for an early rollback.
-    const MILD_DEMAND: i64 = 165;
-
     let cluster = Cluster::web(2).await;
-    cluster.sandbox.behave(NAMESPACE, "", |pod| pod.cpu_demand = MILD_DEMAND);
     let sandbox = cluster.sandbox.clone();
     // The load falls after each failed window, and returns after each passed one.
     let on_event = Arc::new(move |event: &Value| {
         if event["look"]["evaluator"] == "cpu-throttling" {
-            let demand = if event["look"]["outcome"]["verdict"] == "Fail" { 145 } else { MILD_DEMAND };
+            let demand = if event["look"]["outcome"]["verdict"] == "Fail" { 145 } else { 200 };
             sandbox.behave(NAMESPACE, "", move |pod| pod.cpu_demand = demand);
         }
     });
-    let line = "rollout deployment/web --set limits.cpu=150m --verify --steps 1 --yes -o json";
+    // A named evaluator waits for full windows, even with a healthy control group.
+    let line = "rollout deployment/web --set limits.cpu=150m --analyze cpu-throttling:0.04 --steps 1 --yes -o json";
     let (exit_code, output) = Launch { on_event: Some(on_event), ..cluster.launch() }.start(line).finish().await;
     let verdicts = throttling_measurements(&output).into_iter().map(|look| look["outcome"]["verdict"].clone());
     assert_eq!((exit_code, verdicts.collect::<Value>()), (3, json!(["Fail", "Pass", "Fail"])));
@@ -189,7 +186,7 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
     sleep(Duration::from_mins(minutes_between)).await;
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 1 -o json")).await;
     let baselines = throttling_measurements(&output).into_iter().map(|look| look["canary"]["past"].as_f64());
-    // Beside a healthy control group, the first measurement decides.
+    // Beside a healthy control group, the early check fails the step, and reports only its last window.
     let measurements = if ending == Some("rollback") && replicas > 1 { 1 } else { 2 };
     assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0); measurements]), "{}", output.stderr);
 }

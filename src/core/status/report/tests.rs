@@ -10,7 +10,7 @@ use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::resources::quantity::{Bytes, Millicores};
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
@@ -89,7 +89,7 @@ fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
         (uid.clone(), PodView { uid, ..testing::pod(&[("app", resources)]) })
     };
     LiveWorkload::Present {
-        workload: Box::new(testing::workload(template)),
+        workload: Box::new(WorkloadView { reference: workload(), ..testing::workload(template) }),
         pods: pods.iter().enumerate().map(pod).collect(),
     }
 }
@@ -217,7 +217,7 @@ fn savings_are_priced(
 
 #[rstest]
 #[case::in_the_template("requests.cpu=100m", "InTemplate")]
-#[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/api -n shop")]
+#[case::not_in_the_template(OLD, "kubectl kapr adopt deployment/web -n shop")]
 fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[case] want: &str) {
     let run_report = report_of(&done(), &live_workload(template, &["requests.cpu=100m", "requests.cpu=100m"]));
     assert_eq!(
