@@ -16,9 +16,9 @@ use crate::cluster::eviction::client::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
 use crate::cluster::resources::pod_config;
+use crate::core::eviction::command::EvictCommand;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
-use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::capacity::surge::MAX_NODES;
 use crate::core::preflight::capacity::trial_room::open_nodes;
 use crate::engine::eviction::SurgePlan;
@@ -150,11 +150,12 @@ pub(super) async fn new_node_warning(
     }
 
     let names = format_pod_names(&waiting);
-    let operands = waiting.iter().map(|pod| format!("pod/{}", pod.target.name));
-    let evict = operands.fold(Suggestion::kapr("evict"), Suggestion::operand).in_namespace(namespace);
-    let evict = evict.with_flags(if args.mode == ModeFlag::Api { " --mode api" } else { "" });
-    let stops = args.on_responder_failure == Some(FailureFlag::Stop);
-    let evict = evict.with_flags(if stops { " --on-responder-failure=stop" } else { "" });
+    let command = EvictCommand {
+        surge: None,
+        uses_eviction_api: args.mode == ModeFlag::Api,
+        stops_on_responder_failure: args.on_responder_failure == Some(FailureFlag::Stop),
+    };
+    let evict = command.for_pods(namespace, waiting.iter().map(|pod| &*pod.target.name));
     Some(format!(
         "The replacement of {names} needs a new node: its selectors, tolerations or anti-affinity rule out the \
          present ones. kapr waits for an autoscaler. If you have none, first run: {}",

@@ -19,6 +19,7 @@
 pub(crate) mod availability;
 pub mod budget;
 pub(crate) mod cache;
+pub(crate) mod command;
 pub mod conditions;
 pub(crate) mod controller;
 pub mod event;

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::EvictionLoop;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::base::level::Level;
+use crate::core::eviction::command::EvictCommand;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::PodMove;
@@ -75,18 +76,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn eviction_of(&self, pods: &[&PodSlot], surge: Option<SurgePolicy>) -> Option<Suggestion> {
-        let surge = match surge {
-            None => "",
-            Some(SurgePolicy::Required) => " --surge",
-            Some(SurgePolicy::Preferred) => " --surge=preferred",
-        };
-        let mode = if self.spec.mode == Mode::Api { " --mode api" } else { "" };
-        let stops = matches!(self.spec.on_responder_failure, OnResponderFailure::Stop)
+        let stops_on_responder_failure = matches!(self.spec.on_responder_failure, OnResponderFailure::Stop)
             || pods.iter().any(|slot| self.is_held_by_failure(slot));
-        let on_failure = if stops { " --on-responder-failure=stop" } else { "" };
+        let command =
+            EvictCommand { surge, uses_eviction_api: self.spec.mode == Mode::Api, stops_on_responder_failure };
 
-        let names = pods.iter().map(|slot| format!("pod/{}", slot.eviction.target.name));
-        let evict = names.fold(Suggestion::kapr("evict"), Suggestion::operand).in_namespace(&self.runner.namespace);
-        evict.has_operands().then(|| evict.with_flags(surge).with_flags(mode).with_flags(on_failure))
+        let names = pods.iter().map(|slot| &*slot.eviction.target.name);
+        Some(command.for_pods(&self.runner.namespace, names)).filter(Suggestion::has_operands)
     }
 }
