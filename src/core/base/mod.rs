@@ -6,6 +6,7 @@ pub(crate) mod backoff;
 pub(crate) mod did_you_mean;
 pub(crate) mod digest;
 pub mod exit;
+pub(crate) mod json;
 pub mod level;
 pub(crate) mod name_list;
 pub(crate) mod quote;

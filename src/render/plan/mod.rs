@@ -49,7 +49,6 @@ const COLUMNS: &[Column] = &[
     Column::wide("RESTARTS"),
     Column::new("NOTE"),
 ];
-// Indexes into `COLUMNS`.
 
 /// The plan as text, wrapped to `columns`.
 pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {

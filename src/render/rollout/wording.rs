@@ -224,11 +224,7 @@ pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
         }
     });
     let parts = parts.collect::<Vec<_>>();
-    match &parts[..] {
-        [] => NO_ADDED_VALUES.to_owned(),
-        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
-        _ => parts.concat(),
-    }
+    if parts.is_empty() { NO_ADDED_VALUES.to_owned() } else { text::join_with_and(&parts) }
 }
 
 /// The symbol, style and message for a run's conclusion.

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::route::HOSTNAME;
+use crate::core::base::json::items;
 
 const NAME_FIELD: &str = "metadata.name";
 const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
@@ -12,10 +13,6 @@ pub(crate) struct NodePin {
     /// The label or field of the node that has the name.
     pub key: &'static str,
     pub name: String,
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 impl NodePin {

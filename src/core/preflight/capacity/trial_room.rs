@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::surge::is_schedulable;
 use super::{NodeCapacity, PodResize};
+use crate::core::base::json::items;
 use crate::core::preflight::PreflightReport;
 use crate::core::record::startup::trial::NAME_INFIX;
 
@@ -22,10 +23,6 @@ impl PreflightReport {
     pub(crate) fn trial_candidate(&self) -> Option<PodResize> {
         self.plan.pod_resizes().into_iter().next().filter(|_| self.detected_autoscaler().is_none())
     }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// The nodes that accept another pod of `template`, while its pods run on `occupied`. `pod` is one of those, with what

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::UnknownSource;
-use super::environment::{expand, items, text};
+use super::environment::{expand, text};
+use crate::core::base::json::items;
 
 /// Programs that run the argument of `-c` as a script.
 const SHELLS: [&str; 8] = ["sh", "bash", "ash", "dash", "zsh", "ksh", "su", "runuser"];

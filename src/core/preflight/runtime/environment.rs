@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::UnknownSource;
+use crate::core::base::json::items;
 use crate::core::model::resources::quantity::Bytes;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
@@ -105,10 +106,6 @@ pub(crate) fn config_map_names(container: &Value) -> BTreeSet<String> {
 /// The containers and init containers of a pod or a pod template.
 pub(crate) fn containers_of(manifest: &Value) -> impl Iterator<Item = &Value> {
     items(&manifest["spec"]["containers"]).chain(items(&manifest["spec"]["initContainers"]))
-}
-
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 pub(super) fn text(value: &Value) -> &str {

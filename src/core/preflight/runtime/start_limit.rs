@@ -4,7 +4,8 @@
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::environment::{items, text};
+use super::environment::text;
+use crate::core::base::json::items;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::quantity::Bytes;
 use crate::core::model::resources::{ContainerResources, ResourceKey};

@@ -5,8 +5,9 @@ use std::fmt;
 use serde_json::Value;
 
 use super::detection::PodGroup;
-use super::environment::{containers_of, items, text};
+use super::environment::{containers_of, text};
 use super::start_limit::limit_of;
+use crate::core::base::json::items;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::quantity::Bytes;
 

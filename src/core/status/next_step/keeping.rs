@@ -18,6 +18,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{LapseReason, Standing, Todo, lowered};
 use crate::core::rollout::adopt::AdoptableValues;
+use crate::core::rollout::control::lowered_by_run;
 use crate::core::status::remedy::RemedyFacts;
 
 /// The shortest times after which `status --verify` can see throttling or OOM kills, and pressure.
@@ -95,7 +96,7 @@ impl CurrentState<'_> {
     fn measurement(&self, run: &Run) -> Option<Suggestion> {
         let Observed { workload, reports, .. } = self.observed;
         let policy = &run.started.policy;
-        let cuts = lowered(&run.started.target, &run.distinct_baselines());
+        let cuts = lowered_by_run(run);
         let is_unchecked = run.is_validated() && !policy.verify && !policy.analysis.is_enabled();
         let is_measured = reports.is_verified
             && self.time_until_measurable(run).is_zero()
@@ -108,7 +109,7 @@ impl CurrentState<'_> {
     }
 
     fn time_until_measurable(&self, run: &Run) -> Duration {
-        let cuts = lowered(&run.started.target, &run.distinct_baselines());
+        let cuts = lowered_by_run(run);
         let needed =
             if cuts.settings().all(|cut| cut.slot.key.is_limit()) { WINDOW_FOR_LIMITS } else { WINDOW_FOR_REQUESTS };
         let last_resize = self.replicas().filter_map(|pod| pod.resized_at).max().unwrap_or(run.at);

@@ -5,7 +5,8 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Suggestion, follow_up};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Run;
-use crate::core::record::standing::{Standing, lowered};
+use crate::core::record::standing::Standing;
+use crate::core::rollout::control::lowered_by_run;
 use crate::core::rollout::run_result::RunResult;
 
 impl RunResult {
@@ -29,7 +30,7 @@ impl RunResult {
 /// `None` unless the run has lowered a value and knows a Prometheus.
 pub(super) fn follow_up_of(run: &Run, workload: &WorkloadRef) -> Option<Suggestion> {
     let prometheus = &run.started.policy.analysis.prometheus;
-    let is_cut = !lowered(&run.started.target, &run.distinct_baselines()).is_empty();
+    let is_cut = !lowered_by_run(run).is_empty();
     (prometheus.is_configured() && is_cut)
         .then(|| follow_up().with_flags(&prometheus.as_url_flag().unwrap_or_default()).on(workload))
 }

@@ -1,0 +1,8 @@
+//! Access to untyped JSON.
+
+use serde_json::Value;
+
+/// Empty unless `list` is an array.
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
