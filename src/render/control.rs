@@ -187,9 +187,13 @@ fn template_note(fate: TemplateFate) -> String {
             "restored too; applying a manifest with the new values would replace the pods".to_owned()
         }
         TemplateFate::Managed(tool) => format!("stays as it is, because it comes from {}", tool.source()),
-        TemplateFate::RestoredFirst => "restored first, because its deploy is stuck. The controller then replaces the pods that differ from it".to_owned(),
-TemplateFate::Stuck => "stays as it is. So do the unready pods of its stuck deploy: mending them would let the controller delete healthy pods".to_owned(),
-TemplateFate::Updating => "stays as it is, because a rolling update is not finished".to_owned(),
+        TemplateFate::RestoredFirst => "restored first, because its deploy is stuck. The controller then replaces \
+            the pods that differ from it"
+            .to_owned(),
+        TemplateFate::Stuck => "stays as it is. So do the unready pods of its stuck deploy: resizing them \
+            would let the controller delete healthy pods"
+            .to_owned(),
+        TemplateFate::Updating => "stays as it is, because a rolling update is not finished".to_owned(),
         TemplateFate::Paused => "stays as it is, because the workload is paused".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! A resize that does not complete, whoever has requested it.
+//! A resize that does not complete, whether kapr or another client has requested it.
 
 use std::time::Duration;
 

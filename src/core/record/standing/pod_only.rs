@@ -1,4 +1,4 @@
-//! What the pods have and a new pod would lack, whoever has resized them.
+//! What the pods have and a new pod would lack, after a resize by kapr or by another client.
 //!
 //! A pod also differs from its template by what admission has given it, such as the default of a `LimitRange`. A new pod
 //! gets that too. So a difference counts only if the record or the pod's `managedFields` trace it to a resize.

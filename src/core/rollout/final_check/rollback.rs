@@ -200,8 +200,8 @@ pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[Po
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
     let mut current = run.clone();
     let spared = StuckDeploy::of_rollback(run, workload, pods).filter(|deploy| !deploy.is_writable);
-    let mended = pods.iter().filter(|pod| !spared.as_ref().is_some_and(|deploy| deploy.spares(pod)));
-    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, mended);
+    let to_resize = pods.iter().filter(|pod| !spared.as_ref().is_some_and(|deploy| deploy.spares(pod)));
+    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, to_resize);
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {

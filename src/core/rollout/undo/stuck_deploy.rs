@@ -1,6 +1,6 @@
 //! A rolling update whose new pods do not become ready with the template's values, while the old pods still serve.
 //!
-//! Mending a new pod would let the controller delete a healthy one, and create another with the same values. So the
+//! Resizing a new pod would let the controller delete a healthy one, and create another with the same values. So the
 //! template is restored first. Where kapr may not write it, the new pods stay as they are.
 
 use std::collections::BTreeSet;

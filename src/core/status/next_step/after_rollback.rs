@@ -64,7 +64,7 @@ impl CurrentState<'_> {
         StuckDeploy::of_rollback(run, workload, self.replicas())?;
 
         let change = TemplateChange::of(workload, &restored.values, &self.pods);
-        Some(format!("the deploy is stuck, and mending its unready pods would let it delete healthy ones; {change}"))
+        Some(format!("the deploy is stuck, and resizing its unready pods would let it delete healthy ones; {change}"))
     }
 
     /// What is left to do about the values to which the pods have returned.
@@ -75,7 +75,7 @@ impl CurrentState<'_> {
 
         let mut step = self.validation().or_else(|| self.keeping(run, facts))?.step;
         if let Some(first) = step.first_keeping_command() {
-            // Whoever follows the steps of an undo must not lower anything, unless they have asked for that run.
+            // The steps after a rollback must not lower a value, unless `--to-run` has asked for it.
             let is_undo = matches!(run.outcome()?.cause(), Some(Cause::Requested { .. }));
             if is_undo && run.started.task.returns_to().is_none() && !self.unkept_cuts().is_empty() {
                 return None;
