@@ -116,6 +116,7 @@ impl User {
         let (code, output) = self.shop.start(&format!("{line} --yes -o json")).finish().await;
         let result =
             serde_json::from_str::<Value>(output.stdout.lines().last().unwrap_or_default()).unwrap_or_default();
+        println!("{line}: exit {code}");
         self.of_result = result["next"][0].as_str().map(str::to_owned);
         code
     }
@@ -125,6 +126,7 @@ impl User {
         sleep(Duration::from_secs(30)).await;
         let status = self.shop.document("status deployment/web").await;
         let step = text(&status["next"][0]).to_owned();
+        println!("next: {step}\n  at {}", self.pods().iter().map(resources).collect::<Value>());
         assert_eq!(text(&self.shop.document("persist status deployment/web").await["next"][0]), step, "persist status");
         assert_eq!(self.of_result.as_ref().unwrap_or(&step), &step, "the result");
 
@@ -216,6 +218,15 @@ fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
             assert_eq!(resources(&pod)["limits"], json!({"cpu": "500m", "memory": "1Gi"}));
         }
     });
+}
+
+#[rstest::rstest]
+fn a_resize_that_gets_stuck_during_a_run_is_cancelled(
+    #[values(false, true)] is_guaranteed: bool,
+    #[values(1, 2)] pods: usize,
+) {
+    let stopped = Event::Kapr("rollout deployment/web --requests=cpu=300m --limits=cpu=300m --timeout=20s");
+    on_paused_clock(run(is_guaranteed, vec![stopped, Event::Kubectl { resize: Resize::Stuck, pods }]));
 }
 
 #[rstest::rstest]

@@ -67,8 +67,10 @@ impl<'a> CurrentState<'a> {
         let of_values = self.step_for_values(facts);
         let fix = self.remedy(facts).filter(Remedy::is_fix);
         let next = match fix {
-            // The finding is about the values that are being taken back.
-            Some(_) if self.is_undoing() && self.check.keeps_values() => of_values,
+            // The finding is about the values that are being taken back. A stalled resize would block the undo instead.
+            Some(fix) if !matches!(fix, Remedy::CancelResize(_)) && self.is_undoing() && self.check.keeps_values() => {
+                of_values
+            }
             Some(fix) => {
                 let is_unfinished =
                     matches!(of_values.step, NextStep::Watch(_) | NextStep::Finish(_) | NextStep::Undo(_));
