@@ -11,6 +11,7 @@ use crate::cli::ui::streams::write_stderr;
 use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
 use crate::core::base::exit::Exit;
+use crate::core::model::team_settings::percentiles::DEFAULT_PERCENTILE;
 use crate::core::recommend::Margins;
 use crate::error::CommandResult;
 use crate::sandbox::{PROMETHEUS_SERVICE, SandboxConfig};
@@ -28,6 +29,8 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
         history: Duration::from_hours(14 * 24),
         request_margin: margins.request,
         limit_margin: margins.limit,
+        cpu_percentile: DEFAULT_PERCENTILE,
+        memory_percentile: DEFAULT_PERCENTILE,
         ..RecommendArgs::default()
     };
     let view = recommend::compute(&args, &session).await?;
