@@ -39,3 +39,11 @@ pub(crate) fn shield_from_interrupt(command: &mut Command) {
     #[cfg(unix)]
     std::os::unix::process::CommandExt::process_group(command, 0);
 }
+
+/// Waits for another program. A paused clock would jump to the next timeout meanwhile, but it stands still while a blocking
+/// task runs.
+pub(crate) async fn wait_for<T>(program: impl Future<Output = T>) -> T {
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv());
+    program.await
+}

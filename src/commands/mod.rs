@@ -272,7 +272,8 @@ fn print_usage(error: &clap::Error) -> u8 {
     } else {
         (Stream::Stdout, environment.stdout())
     };
-    let _ = if environment.is_terminal(stream) { error.print() } else { write!(out, "{}", error.render()) };
+    let has_colors = environment.is_terminal(stream) && environment.variable("TERM").is_none_or(|term| term != "dumb");
+    let _ = if has_colors { error.print() } else { write!(out, "{}", error.render()) };
     u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code())
 }
 

@@ -74,7 +74,7 @@ pub struct Streams {
     pub stdout: Box<dyn Write + Send>,
     /// Progress output.
     pub stderr: Box<dyn Write + Send>,
-    /// Returns the size of the terminal behind stderr (`term::live::stderr_size`).
+    /// Returns the size of the terminal behind stderr.
     pub size: SizeFn,
     /// Set if this process only watches a run that another process drives.
     pub watching: bool,

@@ -141,9 +141,9 @@ impl Git {
         let mut child = command.spawn().map_err(GitError::Spawn)?;
         if let Some(mut stdin) = child.stdin.take() {
             // A write error means that git has already exited, which its status reports.
-            let _ = stdin.write_all(stdin_text.as_bytes()).await;
+            let _ = program::wait_for(stdin.write_all(stdin_text.as_bytes())).await;
         }
-        let output = child.wait_with_output().await.map_err(GitError::Spawn)?;
+        let output = program::wait_for(child.wait_with_output()).await.map_err(GitError::Spawn)?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if output.status.success() {
             return Ok(text(&output.stdout));
@@ -158,7 +158,7 @@ pub(super) fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
     listed.split('\0').filter(|name| !name.is_empty())
 }
 
-/// Whether the current directory is in a git work tree. It starts no program, because every command asks.
-pub(crate) fn is_in_work_tree() -> bool {
-    std::env::current_dir().is_ok_and(|current| current.ancestors().any(|directory| directory.join(".git").exists()))
+/// It starts no program, because every command asks.
+pub(crate) fn is_in_work_tree(directory: &Path) -> bool {
+    directory.is_absolute() && directory.ancestors().any(|directory| directory.join(".git").exists())
 }

@@ -33,7 +33,7 @@ impl Git {
         command.arg("-C").arg(&self.root).arg(subcommand).args(options).args(["--", remote, name]);
         command.env("GIT_TERMINAL_PROMPT", "0").stdin(Stdio::null()).kill_on_drop(true);
 
-        let output = tokio::time::timeout(TIMEOUT, command.output()).await.ok()?.ok()?;
+        let output = tokio::time::timeout(TIMEOUT, program::wait_for(command.output())).await.ok()?.ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

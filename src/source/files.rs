@@ -20,19 +20,21 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// Maximum recursion depth, which guards against directory cycles.
 const MAX_DIRECTORY_DEPTH: usize = 32;
 
-/// Expands a `-f` argument to a sorted list of files.
-pub(crate) fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
-    let path = Path::new(argument);
+/// Expands a `-f` argument to a sorted list of files. Like the argument, they may be relative to `base`.
+pub(crate) fn expand(base: &Path, argument: &str, recursive: bool) -> Result<Vec<PathBuf>, SourceError> {
+    let given = Path::new(argument);
+    // An empty argument names no file, but joined it would name `base`.
+    let path = &if argument.is_empty() { PathBuf::new() } else { base.join(given) };
     let metadata = fs::metadata(path).map_err(|source| unreadable(argument, source))?;
     if !metadata.is_dir() {
-        return Ok(vec![path.to_owned()]);
+        return Ok(vec![given.to_owned()]);
     }
     let mut files = Vec::new();
     collect(path, if recursive { MAX_DIRECTORY_DEPTH } else { 0 }, &mut files)?;
     if files.is_empty() {
         return Err(SourceError::EmptyDirectory { name: escape_unprintable(argument) });
     }
-    Ok(files)
+    Ok(files.iter().map(|file| given.join(file.strip_prefix(path).unwrap_or(file))).collect())
 }
 
 fn collect(directory: &Path, remaining_depth: usize, files: &mut Vec<PathBuf>) -> Result<(), SourceError> {
@@ -53,8 +55,9 @@ fn collect(directory: &Path, remaining_depth: usize, files: &mut Vec<PathBuf>) -
 }
 
 /// Reads a file as text.
-pub(crate) fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
+pub(crate) fn read(base: &Path, path: &Path, notice: Notice) -> Result<String, SourceError> {
     let name = path.to_string_lossy();
+    let path = &base.join(path);
     let failed = |source| unreadable(&name, source);
     let metadata = fs::metadata(path).map_err(failed)?;
     if metadata.is_file() && metadata.len() > MAX_BYTES {

@@ -21,6 +21,7 @@ mod vpa;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, Read};
+use std::path::Path;
 
 use serde::Serialize;
 
@@ -105,6 +106,8 @@ pub struct SourceScope {
 pub struct Sources<'a> {
     /// The values of `-f`: files, directories, `-` or URLs.
     pub files: &'a [String],
+    /// Where relative paths start.
+    pub directory: &'a Path,
     /// Whether to descend into subdirectories.
     pub recursive: bool,
     /// Receives notices about blocked reads and skipped entries.
@@ -221,8 +224,8 @@ pub async fn load(
             let (name, text) = url::read(argument).await?;
             add(&name, &text)?;
         } else {
-            for path in files::expand(argument, sources.recursive)? {
-                add(&path.to_string_lossy(), &files::read(&path, sources.notice)?)?;
+            for path in files::expand(sources.directory, argument, sources.recursive)? {
+                add(&path.to_string_lossy(), &files::read(sources.directory, &path, sources.notice)?)?;
             }
         }
     }

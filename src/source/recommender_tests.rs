@@ -16,6 +16,7 @@ thread_local! {
 fn sources_in(scope: &SourceScope) -> Sources<'_> {
     let notice = |text: &str| LAST_NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
     Sources {
+        directory: "".as_ref(),
         files: &[],
         recursive: false,
         notice,

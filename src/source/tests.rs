@@ -27,6 +27,7 @@ fn shop_scope() -> SourceScope {
 
 fn sources<'a>(files: &'a [String], scope: &'a SourceScope) -> Sources<'a> {
     Sources {
+        directory: "".as_ref(),
         files,
         recursive: false,
         notice: |_| {},

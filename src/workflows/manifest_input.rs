@@ -21,7 +21,8 @@ pub(crate) fn read_input(file: &str) -> CommandResult<String> {
     let size = if file == "-" {
         environment::current().stdin().take(MAX_BYTES).read_to_end(&mut bytes)
     } else {
-        std::fs::File::open(file).and_then(|opened| opened.take(MAX_BYTES).read_to_end(&mut bytes))
+        std::fs::File::open(environment::working_directory().join(file))
+            .and_then(|opened| opened.take(MAX_BYTES).read_to_end(&mut bytes))
     };
     if size.map_err(failed)? as u64 >= MAX_BYTES {
         return Err(CommandError::usage(format!("{file} is larger than 256 MiB")));

@@ -12,7 +12,7 @@ use crate::cli::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::cli::args::resources::ResourceFlags;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::args::workload::{namespace_of, parse_all, parse_in_file};
-use crate::cli::environment::{self, Scope, Stream};
+use crate::cli::environment::{self, Scope, Stream, working_directory};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, warn};
@@ -223,6 +223,7 @@ impl SourceArgs {
             }
             (files, [], None) => {
                 let sources = Sources {
+                    directory: &working_directory(),
                     files,
                     recursive: *recursive,
                     notice: self.notifier(),

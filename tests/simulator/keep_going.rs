@@ -59,7 +59,7 @@ async fn a_stopped_fleet_suggests_to_keep_going() {
 
     let (_, suggested) = screen.trim_end().rsplit_once("kubectl kapr ").unwrap();
     // The simulator adds these flags to each command.
-    let suggested = suggested.replace(" --field-manager=actor-1 --progress=quiet", "");
+    let suggested = suggested.replace(" --progress=quiet --field-manager=actor-1", "");
     assert_eq!(suggested, format!("{ROLLOUT} --keep-going"));
     shop.screen(&suggested, 8).await;
     assert_eq!(resized_pods(&shop), 2);

@@ -72,6 +72,8 @@ pub struct Launch {
     pub on_event: Option<EventHook>,
     pub program: Option<Program>,
     pub working_directory: Option<PathBuf>,
+    /// The streams that are a terminal of 80 by 24.
+    pub terminals: Vec<Stream>,
 }
 
 impl Launch {
@@ -86,16 +88,23 @@ impl Launch {
             on_event: None,
             program: None,
             working_directory: None,
+            terminals: Vec::new(),
         }
     }
 
     /// Starts `kubectl kapr LINE`. Words are separated by spaces.
     pub fn start(self, line: &str) -> Process {
+        let line = format!("--field-manager={ACTOR_PREFIX}{} {line}", self.number);
+        self.start_words(line.split_whitespace().map(str::to_owned))
+    }
+
+    /// Its writes have kapr's own field manager.
+    pub fn start_words(self, words: impl Iterator<Item = String>) -> Process {
         let name = format!("{ACTOR_PREFIX}{}", self.number);
-        let words = format!("kubectl-kapr --field-manager={name} --progress=quiet {line}");
+        let words = ["kubectl-kapr", "--progress=quiet"].map(str::to_owned).into_iter().chain(words);
         let state = Arc::new(Mutex::new(State { stdin: Cursor::new(self.stdin.clone()), ..State::default() }));
         let environment = Arc::new(Simulated { name: name.clone(), launch: self, state: state.clone() });
-        let work = kapr::commands::run(words.split_whitespace().map(OsString::from).collect(), environment);
+        let work = kapr::commands::run(words.map(OsString::from).collect(), environment);
         Process { name, handle: Handle(state), work: Box::pin(work) }
     }
 }
@@ -124,6 +133,8 @@ impl State {
 pub struct Output {
     pub stdout: String,
     pub stderr: String,
+    /// What the terminal shows, including the answers to prompts.
+    pub screen: String,
 }
 
 impl Output {
@@ -197,7 +208,12 @@ struct Simulated {
 
 impl Simulated {
     fn writer(&self, stream: Stream) -> Box<dyn Write + Send> {
-        Box::new(Writer { state: self.state.clone(), stream, on_event: self.launch.on_event.clone() })
+        Box::new(Writer {
+            state: self.state.clone(),
+            stream,
+            is_terminal: self.is_terminal(stream),
+            on_event: self.launch.on_event.clone(),
+        })
     }
 }
 
@@ -209,7 +225,7 @@ impl Clock for Simulated {
 
 impl Environment for Simulated {
     fn stdin(&self) -> Box<dyn Read> {
-        Box::new(Stdin(self.state.clone()))
+        Box::new(Stdin { state: self.state.clone(), is_terminal: self.is_terminal(Stream::Stdin) })
     }
 
     fn stdout(&self) -> Box<dyn Write + Send> {
@@ -220,12 +236,16 @@ impl Environment for Simulated {
         self.writer(Stream::Stderr)
     }
 
-    fn is_terminal(&self, _: Stream) -> bool {
-        false
+    fn is_terminal(&self, stream: Stream) -> bool {
+        self.launch.terminals.contains(&stream)
+    }
+
+    fn terminal_size(&self, stream: Stream) -> Option<(u16, u16)> {
+        self.is_terminal(stream).then_some((80, 24))
     }
 
     fn variable(&self, name: &str) -> Option<OsString> {
-        if name == "KUBECONFIG" { Some(KUBECONFIG.into()) } else { self.launch.variables.get(name).map(Into::into) }
+        self.launch.variables.get(name).map(Into::into).or_else(|| (name == "KUBECONFIG").then(|| KUBECONFIG.into()))
     }
 
     /// Never that of the tests, which is kapr's own repository.
@@ -287,17 +307,26 @@ fn exit_status(is_success: bool) -> ExitStatus {
     ExitStatus::from_raw(if is_success { 0 } else { 1 << 8 })
 }
 
-struct Stdin(Arc<Mutex<State>>);
+struct Stdin {
+    state: Arc<Mutex<State>>,
+    is_terminal: bool,
+}
 
 impl Read for Stdin {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().stdin.read(into)
+        let mut state = self.state.lock().unwrap();
+        let count = state.stdin.read(into)?;
+        if self.is_terminal {
+            state.output.screen += &String::from_utf8_lossy(&into[..count]);
+        }
+        Ok(count)
     }
 }
 
 struct Writer {
     state: Arc<Mutex<State>>,
     stream: Stream,
+    is_terminal: bool,
     on_event: Option<EventHook>,
 }
 
@@ -308,6 +337,9 @@ impl Write for Writer {
         {
             let output = &mut self.state.lock().unwrap().output;
             if self.stream == Stream::Stdout { &mut output.stdout } else { &mut output.stderr }.push_str(text);
+            if self.is_terminal {
+                output.screen += text;
+            }
         }
         if let Some(on_event) = self.on_event.as_ref().filter(|_| self.stream == Stream::Stdout) {
             let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());

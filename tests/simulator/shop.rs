@@ -67,7 +67,7 @@ impl Shop {
         let clusters = [self.sandbox.clone(), self.sandbox.clone()];
         let (code, output) = Launch::new(1, &self.clock, &clusters).start(&format!("{flags} {line}")).finish().await;
 
-        // The tests may run outside a git work tree.
+        // The process has no work tree.
         let stdout = output.stdout.split_inclusive('\n').filter(|line| !line.contains("without git"));
         let text = output.stderr + &stdout.collect::<String>();
         if !line.contains("-o json") && !line.starts_with("job") {

@@ -10,6 +10,7 @@ use clap::{ArgAction, Args, ValueHint};
 use clap_complete::ArgValueCandidates;
 
 use super::candidates;
+use crate::cli::environment::working_directory;
 use crate::cluster::FIELD_MANAGER;
 use crate::cluster::client::connection::{ConnectOptions, Impersonation};
 use crate::core::base::url::without_credentials;
@@ -170,7 +171,7 @@ impl KubeFlags {
             .in_namespace(self.namespace.clone())
             .for_all_namespaces(self.is_for_all_namespaces)
             .with_checkout(self.checkout_flags.clone())
-            .lacking_repository(!is_in_work_tree())
+            .lacking_repository(!is_in_work_tree(&working_directory()))
     }
 }
 

@@ -48,9 +48,12 @@ pub trait Environment: Clock {
     fn stderr(&self) -> Box<dyn Write + Send>;
     /// Whether the stream is this process's own, and a terminal. Progress bars and colored help use that directly.
     fn is_terminal(&self, stream: Stream) -> bool;
+    /// The columns and rows of a stream that is a terminal, if they are known.
+    fn terminal_size(&self, stream: Stream) -> Option<(u16, u16)>;
+
     fn variable(&self, name: &str) -> Option<OsString>;
     fn home(&self) -> Option<PathBuf>;
-    /// Where the checkout is looked for without `--repo`.
+    /// Where the checkout is looked for without `--repo`, and where the paths of `-f` start.
     fn working_directory(&self) -> Option<PathBuf>;
     /// A new identity for leases and records.
     fn identity(&self) -> ProcessIdentity;
@@ -172,6 +175,11 @@ pub(crate) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
 pub(crate) fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let scope = Scope::current();
     move || scope.enter(work)
+}
+
+/// Empty if the environment has none.
+pub(crate) fn working_directory() -> PathBuf {
+    current().working_directory().and_then(|directory| std::path::absolute(directory).ok()).unwrap_or_default()
 }
 
 pub(crate) fn is_terminal(stream: Stream) -> bool {

@@ -45,6 +45,15 @@ impl Environment for ProcessEnvironment {
         }
     }
 
+    fn terminal_size(&self, stream: Stream) -> Option<(u16, u16)> {
+        let size = match stream {
+            Stream::Stdin => terminal_size::terminal_size_of(io::stdin()),
+            Stream::Stdout => terminal_size::terminal_size_of(io::stdout()),
+            Stream::Stderr => terminal_size::terminal_size_of(io::stderr()),
+        };
+        size.map(|(columns, rows)| (columns.0, rows.0))
+    }
+
     fn variable(&self, name: &str) -> Option<OsString> {
         std::env::var_os(name)
     }

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use super::progress;
 use crate::cli::environment::{self, Scope, Stream};
 use crate::error::CommandResult;
-use crate::render::term::live;
 use crate::render::term::text::{sanitize, wrap_paragraphs};
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
@@ -48,7 +47,7 @@ pub(crate) fn write_stderr(text: &str) {
 }
 
 pub(crate) fn stderr_size() -> Option<(u16, u16)> {
-    environment::is_terminal(Stream::Stderr).then(live::stderr_size).flatten()
+    environment::current().terminal_size(Stream::Stderr)
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
@@ -75,7 +74,7 @@ pub(crate) fn stdout_columns() -> usize {
     if !environment::is_terminal(Stream::Stdout) {
         return usize::MAX;
     }
-    terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))
+    environment::current().terminal_size(Stream::Stdout).map_or(80, |(columns, _)| usize::from(columns))
 }
 
 /// The height of stdout. Unlimited if it is not a terminal.
@@ -83,5 +82,5 @@ pub(crate) fn stdout_rows() -> usize {
     if !environment::is_terminal(Stream::Stdout) {
         return usize::MAX;
     }
-    terminal_size::terminal_size_of(io::stdout()).map_or(24, |(_, rows)| usize::from(rows.0))
+    environment::current().terminal_size(Stream::Stdout).map_or(24, |(_, rows)| usize::from(rows))
 }

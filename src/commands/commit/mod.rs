@@ -38,6 +38,7 @@ use crate::cli::args::formats;
 use crate::cli::args::rollout::DryRun;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::args::workload::parse_all;
+use crate::cli::environment::working_directory;
 use crate::cli::session::Session;
 use crate::cli::ui::confirm::confirm_interruptibly;
 use crate::cli::ui::progress::during;
@@ -153,7 +154,7 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
     if args.selection.filename.is_empty() {
         require_one(parse_all(&args.selection.workload, &session.connection.namespace)?.len())?;
     }
-    let git = Git::open(&args.repo).await.map_err(|error| {
+    let git = Git::open(&working_directory().join(&args.repo)).await.map_err(|error| {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = source_flags::placement_options(args, &git)?;

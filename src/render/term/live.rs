@@ -19,11 +19,6 @@ use crate::render::rollout::view_model::RunViewModel;
 /// Returns the terminal's columns and rows, if known. Called before each draw.
 pub(crate) type SizeFn = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
 
-/// The size of the terminal behind stderr.
-pub(crate) fn stderr_size() -> Option<(u16, u16)> {
-    terminal_size::terminal_size_of(io::stderr()).map(|(columns, rows)| (columns.0, rows.0))
-}
-
 /// A view model that folds events into lines.
 pub(crate) trait LiveView: Send {
     type Event;

@@ -63,7 +63,8 @@ const MAX_NAMES: usize = 3;
 
 impl GitArgs {
     pub(crate) async fn open(&self, session: &Session) -> CommandResult<(Git, BranchReader)> {
-        let directory = self.repo.clone().or_else(|| environment::current().working_directory());
+        let named = self.repo.as_ref().map(|repo| environment::working_directory().join(repo));
+        let directory = named.or_else(|| environment::current().working_directory());
         let directory = directory.ok_or_else(|| CommandError::usage("there is no working directory: pass --repo"))?;
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")

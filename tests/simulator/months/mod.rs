@@ -14,7 +14,7 @@ mod world;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kapr::sandbox::{Fault, Phase};
@@ -28,6 +28,7 @@ use self::review::actions::Action;
 pub use self::steps::Months;
 use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
 pub use self::undo::UNDO_COVERAGE;
+pub use self::world::GIT_SETTINGS;
 use self::world::{HOSTNAME, NODE, OTHER_NAMESPACE, State, World, kind, paused_runtime, reference, set};
 use crate::command_line::{items, recommendation, text};
 use crate::invariants::{Invariant, Violation};
@@ -89,14 +90,6 @@ pub fn simulate(months: &Months) -> Verdict {
         }
         simulation.verdict
     })
-}
-
-/// Keeps the paused clock from advancing, as it would whenever kapr waits for git, until a message or the drop of the
-/// sender. It does not advance while a blocking task runs.
-fn stop_clock() -> mpsc::Sender<()> {
-    let (restart, waiting) = mpsc::channel();
-    tokio::task::spawn_blocking(move || waiting.recv());
-    restart
 }
 
 impl Simulation {
@@ -241,22 +234,12 @@ impl Simulation {
             printed.get_or_init(|| own_handle.wait().output().stderr);
             deploy()
         });
-        // `commit` waits for nothing but git. The other commands have read the branch when they first watch or write.
-        let stopped_for_commit = line.starts_with("commit").then(stop_clock);
-        let reads_git = line.contains("--from git") || self.working_directory.is_some();
-        let stopped_for_branch = reads_git.then(stop_clock);
         let killed = Arc::new(Notify::new());
         let kill_now = killed.clone();
         let writes = AtomicUsize::new(0);
         let has_written_twin = Arc::new(AtomicBool::new(false));
         let wrote_twin = has_written_twin.clone();
         self.world.sandbox.intercept(Some(Arc::new(move |phase, request| {
-            if let Some(restart) = &stopped_for_branch
-                && (request.is_watch() || request.is_write())
-            {
-                // Only the first message has a receiver.
-                let _ = restart.send(());
-            }
             if request.is_write()
                 && request.user_agent.starts_with(ACTOR_PREFIX)
                 && request.path.contains(OTHER_NAMESPACE)
@@ -274,7 +257,7 @@ impl Simulation {
         handle.get_or_init(|| process.handle.clone());
         let exit_code = tokio::select! { biased; () = killed.notified() => None, code = &mut process => Some(code) };
         let output = process.handle.output();
-        drop((process, stopped_for_commit));
+        drop(process);
         self.world.sandbox.intercept(None);
         if exit_code.is_none() {
             sleep(LEASE_EXPIRY).await;

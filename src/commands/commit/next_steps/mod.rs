@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::CommitArgs;
 use super::output::CommitItem;
+use crate::cli::environment::working_directory;
 use crate::cli::session::Session;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::files::Files;
@@ -124,7 +125,7 @@ impl Checkout {
         let remote = git.main_remote(&BTreeSet::new()).await.unwrap_or_default();
         let mut checkout = Self {
             root: git.root.clone(),
-            current_dir: std::env::current_dir().unwrap_or_default(),
+            current_dir: working_directory(),
             branch: git.branch().await,
             default_branch: git.remote_default(&remote).await.ok().flatten().map(|default| default.branch),
             branches: git.branches(&remote).await,
