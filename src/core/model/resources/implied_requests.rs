@@ -41,6 +41,12 @@ impl ContainerResources {
         self.given(&setting.slot) == Some(setting.amount)
     }
 
+    /// Whether a change from `old` to `new` only takes pods from a cut back to this template. Its undo has nothing to
+    /// restore in the template or on a new pod, because neither had that cut.
+    pub(crate) fn is_return_from_cut(&self, old: Option<u64>, new: &Setting) -> bool {
+        self.gives(new) && old.is_some_and(|old| old < new.amount)
+    }
+
     /// Whether this template has all of the values, or implies them.
     pub(crate) fn gives_all(&self, values: &Self) -> bool {
         values.iter().all(|(name, values)| self.get(name).is_some_and(|own| own.gives_all(values)))

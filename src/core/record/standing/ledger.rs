@@ -283,8 +283,7 @@ impl Ledger {
         let most_frequent = *olds.first()?;
         let validated = self.validated.get(slot).map(|validated| validated.amount);
         let validated_old = validated.filter(|amount| olds.contains(amount));
-        // The run has only taken the pods from an earlier cut back to the template, which has nothing to restore.
-        if run.started.template.gives(tried) && validated_old.is_some_and(|old| old < tried.amount) {
+        if run.started.template.is_return_from_cut(validated_old, tried) {
             return None;
         }
         if fate == Fate::Retracted && validated_old.is_none() {

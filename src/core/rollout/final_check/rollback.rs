@@ -54,11 +54,11 @@ impl<'a> ChangedValues<'a> {
         all.filter(|change| !self.only_ends_earlier_cut(*change))
     }
 
-    /// Whether the run has only taken its pods from an earlier cut back to the template. A new pod never had that cut.
+    /// A task that names the values from before its change restores them, whatever the template had at its start.
     fn only_ends_earlier_cut(&self, (name, key, value, old): Change<'_>) -> bool {
         let started = &self.run.started;
-        let in_template = started.template.get(name).and_then(|values| values.get(key));
-        started.task.before().is_none() && in_template == Some(value) && old.is_some_and(|old| old < value)
+        let new = Setting { slot: Slot { container: name.clone(), key }, amount: value };
+        started.task.before().is_none() && started.template.is_return_from_cut(old, &new)
     }
 
     /// The run's values that the pod was created with, and still has. So too the undone edits on a pod that the run has not

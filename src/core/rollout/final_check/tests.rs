@@ -101,6 +101,17 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 
+#[rstest]
+#[case::written_request("requests.cpu=250m,limits.cpu=250m", false)]
+#[case::implied_request("limits.cpu=250m", false)]
+#[case::raised_by_the_run("requests.cpu=10m,limits.cpu=250m", true)]
+fn a_newer_pod_gets_no_cut_that_the_template_never_had(#[case] template_at_start: &str, #[case] is_restored: bool) {
+    let mut run = ended(undone()).run.unwrap();
+    run.started.template = containers(&[("app", template_at_start)]);
+    let newer = pod(2, "requests.cpu=250m,limits.cpu=250m");
+    assert_eq!(rollback::has_pods_to_restore(&run, &workload("limits.cpu=250m"), &[newer]), is_restored);
+}
+
 #[test]
 fn a_release_after_a_rollback_may_keep_some_of_the_values() {
     let mut record = ended(undone());

@@ -259,9 +259,8 @@ impl<'a> Situation<'a> {
         let restorable = within_limits(undone.map(Change::old_values).unwrap_or_default(), &self.workload.template);
         let values = restrict_to_keys(&undone.map(Change::new_values).unwrap_or_default(), &restorable);
         // The undo has left such an increase in the template, so new pods are meant to have it.
-        let is_kept = |value: &Setting| {
-            self.workload.template.gives(value) && restorable.amount(&value.slot) < Some(value.amount)
-        };
+        let is_kept =
+            |value: &Setting| self.workload.template.is_return_from_cut(restorable.amount(&value.slot), value);
         let values = values.settings().filter(|value| !run.started.target.has(value) && !is_kept(value)).collect();
         pods.filter(|pod| {
             let is_left_behind = run.started.task.is_stuck(&pod.uid) && !reports_values(pod, &run.started.target);
