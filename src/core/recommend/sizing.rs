@@ -13,7 +13,7 @@ use super::worth::Existing;
 use super::{Options, Rule};
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::{ResourceKey, Resources};
-use crate::core::model::team_settings::Origin;
+use crate::core::model::team_settings::{DEFAULT_REQUEST_MARGIN, Origin};
 use crate::core::model::workload::hpa::{Hpa, UtilizationTarget};
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::runtime::Heap;
@@ -39,7 +39,7 @@ pub struct Margins {
 
 impl Default for Margins {
     fn default() -> Self {
-        Self { request: 15, limit: 25 }
+        Self { request: DEFAULT_REQUEST_MARGIN, limit: 25 }
     }
 }
 

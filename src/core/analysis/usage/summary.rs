@@ -19,6 +19,7 @@ use super::{HEAVY_THROTTLING, Timeline, WEEK, WHOLE};
 use crate::core::base::time::elapsed;
 use crate::core::model::recommendation::duration_text;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::team_settings::DEFAULT_REQUEST_MARGIN;
 use crate::core::model::team_settings::percentiles::{DEFAULT_PERCENTILE, Percentiles};
 
 /// How the last week compares with the history before it.
@@ -200,9 +201,8 @@ impl UsageSummary {
 
     /// With a lower percentile, a team accepts usage up to this amount. The default request would have covered it.
     pub(crate) fn accepted_usage(&self, key: ResourceKey) -> Option<u64> {
-        const DEFAULT_HEADROOM_PERCENT: u64 = 115;
         let p95 = self.p95_beside_chosen(key).filter(|_| self.percentiles.of(key) < DEFAULT_PERCENTILE)?;
-        Some(p95.saturating_mul(DEFAULT_HEADROOM_PERCENT) / 100)
+        Some(p95.saturating_mul(100 + u64::from(DEFAULT_REQUEST_MARGIN)) / 100)
     }
 
     pub(crate) fn is_heavily_throttled(&self) -> bool {

@@ -24,6 +24,9 @@ use crate::core::model::resources::quantity::{Bytes, Millicores};
 
 const MIB: u64 = 1 << 20;
 
+/// The percentage that a request adds to the usage, unless a flag or an annotation sets another.
+pub(crate) const DEFAULT_REQUEST_MARGIN: u32 = 15;
+
 const IGNORE: &str = "kapr.dev/ignore";
 const MIN: &str = "kapr.dev/min";
 const MAX: &str = "kapr.dev/max";
