@@ -3,6 +3,7 @@
 //! An absent value is distinct from zero: no operation here adds or drops a key implicitly.
 
 pub(super) mod implied_requests;
+pub(crate) mod json_patch;
 pub(crate) mod new_pods;
 pub mod quantity;
 pub(crate) mod shared_block;

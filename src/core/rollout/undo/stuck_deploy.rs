@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::TemplateFate;
 use crate::core::model::pod::{PodUid, PodView, has_older_template};
+use crate::core::model::resources::json_patch::replace_amount;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Run, Stage};
@@ -73,9 +74,9 @@ impl StuckDeploy {
             let containers = object["spec"]["template"]["spec"][list].as_array().into_iter().flatten();
             for (index, container) in containers.enumerate() {
                 let old = container["name"].as_str().and_then(|name| self.old_values.get(name));
+                let path = format!("/spec/template/spec/{list}/{index}");
                 for (key, amount) in old.into_iter().flat_map(Resources::present) {
-                    let path = format!("/spec/template/spec/{list}/{index}/resources/{}", key.path().replace('.', "/"));
-                    operations.push(json!({"op": "replace", "path": path, "value": key.exact(amount)}));
+                    operations.push(replace_amount(&path, key, amount));
                 }
             }
         }

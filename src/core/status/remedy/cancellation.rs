@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{Diagnosis, Remedy};
 use crate::core::model::pod::stalled_resize::cancelling_values;
 use crate::core::model::pod::{ContainerRole, PodView};
+use crate::core::model::resources::json_patch::replace_amount;
 use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::status::trouble::Trouble;
@@ -52,8 +53,8 @@ fn patch_flags(pod: &PodView, values: &ContainerResources) -> String {
     for value in values.settings() {
         let Some(container) = pod.containers.get(&value.slot.container) else { continue };
         let list = if container.role == ContainerRole::Regular { "containers" } else { "initContainers" };
-        let path = format!("/spec/{list}/{}/resources/{}", container.position, value.slot.key.path().replace('.', "/"));
-        operations.push(json!({"op": "replace", "path": path, "value": value.slot.key.exact(value.amount)}));
+        let path = format!("/spec/{list}/{}", container.position);
+        operations.push(replace_amount(&path, value.slot.key, value.amount));
     }
     format!(" --subresource resize --type json -p '{}'", json!(operations))
 }
