@@ -3,6 +3,8 @@
 
 use kube::core::Status;
 
+use crate::core::model::quota_message::is_quota_denial;
+
 /// The class of an API error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApiErrorClass {
@@ -37,9 +39,7 @@ impl ApiErrorClass {
         let is_about = |kind: &str| details.is_some_and(|details| details.kind == kind);
         let is_webhook_denial = message.starts_with("admission webhook ") && message.contains(" denied the request");
         let is_policy_denial = message.contains("AdmissionPolicy '") && message.contains(" denied request");
-        let is_quota_denial =
-            message.contains("is forbidden: exceeded quota: ") || message.contains("is forbidden: failed quota: ");
-        if is_webhook_denial || is_policy_denial || is_quota_denial {
+        if is_webhook_denial || is_policy_denial || is_quota_denial(message) {
             return Self::Denied;
         }
         if message.contains("failed calling webhook ") {

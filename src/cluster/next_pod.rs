@@ -13,10 +13,10 @@ use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::pod::PodView;
+use crate::core::model::quota_message::exceeds_quota;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod, TemplateChange};
 use crate::core::record::persist::{OPT_OUT, Probe, TemplateResources};
-use crate::core::record::startup::trial::exceeds_quota;
 
 /// The ordinal of a StatefulSet's dry-run pod. The name of an existing pod would be a conflict.
 const UNUSED_ORDINAL: &str = "99999";

@@ -14,12 +14,11 @@ use super::resources::node_autoscalers;
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, WriteMode, errors};
+use crate::core::model::quota_message::exceeds_quota;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::startup::{TrialContext, claim_names};
-use crate::core::record::startup::trial::{
-    Action, Request, Response, TRIAL, exceeds_quota, load_balancer_gate, manifest, pod_name,
-};
+use crate::core::record::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
 
 impl KubeCluster {
     /// Performs one request. Writes are not retried.

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::KubeCluster;
 use super::json_api::send_json;
-use crate::core::record::startup::trial::{Request, Response, TRIAL, exceeds_quota, will_free_room};
+use crate::core::model::quota_message::exceeds_quota;
+use crate::core::record::startup::trial::{Request, Response, TRIAL, will_free_room};
 
 /// The namespaces in which a trial pod of this process may be on a node. A user may not be allowed to list all pods.
 #[derive(Clone, Default)]

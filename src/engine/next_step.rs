@@ -1,11 +1,11 @@
 //! The reads on which only some next steps depend. Their errors are ignored, because they change only a suggestion.
 
 use crate::cluster::KubeCluster;
+use crate::core::model::quota_message::QuotaExcess;
 use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::preflight::error::PreflightError;
 use crate::core::rollout::adopt::preflight::check_workload;
 use crate::core::status::next_step::{CurrentState, Next};
-use crate::core::status::remedy::quota::QuotaExcess;
 use crate::core::status::remedy::{Remedy, RemedyFacts};
 use crate::core::status::trouble::TroubleKind;
 

@@ -4,6 +4,7 @@
 //! [`workload`]. [`suggestion`] has the commands that kapr suggests.
 
 pub mod pod;
+pub(crate) mod quota_message;
 pub mod recommendation;
 pub mod resources;
 pub mod suggestion;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::base::time::{after, elapsed};
-use crate::core::model::resources::quantity::{Bytes, Millicores};
+use crate::core::model::quota_message::{QuotaExcess, exceeds_quota, parse_amount};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::preflight::capacity::QuotaUsage;
 
@@ -45,7 +45,7 @@ impl CreationWatch {
 
     /// `since` is the start of the move. The ReplicaSet's backoff is about as long as it has been failing.
     pub(super) fn is_final(&mut self, failure: &str, others: ExtraPods, since: Timestamp, now: Timestamp) -> bool {
-        if !failure.contains("exceeded quota") {
+        if !exceeds_quota(failure) {
             let may_pass = PASSING_FAILURES.iter().any(|text| failure.contains(text));
             return !may_pass || elapsed(since, now) >= OUTAGE_GRACE;
         }
@@ -105,32 +105,18 @@ impl Shortage {
     }
 }
 
-/// Parses `exceeded quota: team, requested: pods=1,cpu=1, used: pods=4,cpu=2, limited: pods=4,cpu=2`.
 fn quota_shortages(failure: &str) -> Option<Vec<Shortage>> {
-    let (_, amounts) = failure.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
-    let (requested, amounts) = amounts.split_once(", used: ")?;
-    let (used, limited) = amounts.split_once(", limited: ")?;
-
-    let names = requested.split(',').map(|entry| entry.split('=').next().unwrap_or_default());
-    let shortages = names.map(|name| {
+    let excess = QuotaExcess::parse(failure)?;
+    let shortages = excess.requested.iter().map(|(&name, requested)| {
         let is_named = |key: &ResourceKey| key.path() == name || key.path().strip_prefix("requests.") == Some(name);
         Some(Shortage {
             key: ResourceKey::ALL.into_iter().find(is_named),
-            requested: quota_amount(requested, name)?,
-            used: quota_amount(used, name)?,
-            limited: quota_amount(limited, name)?,
+            requested: parse_amount(name, requested)?,
+            used: parse_amount(name, excess.used.get(name)?)?,
+            limited: parse_amount(name, excess.limited.get(name)?)?,
         })
     });
     shortages.collect()
-}
-
-fn quota_amount(list: &str, name: &str) -> Option<u64> {
-    let quantity = list.split(',').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?.trim();
-    if name.ends_with("cpu") {
-        Millicores::parse(quantity).ok().map(Millicores::get)
-    } else {
-        Bytes::parse(quantity).ok().map(Bytes::get)
-    }
 }
 
 #[cfg(test)]

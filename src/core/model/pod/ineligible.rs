@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::core::model::pod::QosClass;
 use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
+use crate::core::model::quota_message::blames_quota;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::hpa::{Hpa, TargetShift, UnreachableTarget, UtilizationTarget};
 
@@ -103,7 +104,6 @@ impl IneligibleReason {
     /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
     /// cause.
     pub(crate) fn from_admission_message(message: &str) -> Self {
-        const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
         const LIMIT_RANGE: [&str; 5] = [
             "maximum cpu usage per",
             "maximum memory usage per",
@@ -111,11 +111,10 @@ impl IneligibleReason {
             "minimum memory usage per",
             "max limit to request ratio per",
         ];
-        let matches_any = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
         let words = message.to_owned();
-        if matches_any(&QUOTA) {
+        if blames_quota(message) {
             Self::ResourceQuota { words }
-        } else if matches_any(&LIMIT_RANGE) {
+        } else if LIMIT_RANGE.iter().any(|phrase| message.contains(phrase)) {
             Self::LimitRange { words }
         } else {
             Self::ServerRejected { words }

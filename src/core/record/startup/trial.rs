@@ -160,11 +160,6 @@ pub(crate) fn will_free_room(pod: &Value, now: Timestamp) -> bool {
     !has_ended && end.is_some_and(|end| now < after(end, END_MARGIN))
 }
 
-/// Whether a pod was rejected because a `ResourceQuota` is used up.
-pub(crate) fn exceeds_quota(rejection: &str) -> bool {
-    rejection.contains("exceeded quota")
-}
-
 #[cfg(test)]
 mod tests {
     use rstest::rstest;

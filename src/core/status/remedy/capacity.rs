@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::quota::QuotaExcess;
 use super::{Diagnosis, Raise, Remedy};
+use crate::core::model::quota_message::QuotaExcess;
 use crate::core::model::resources::{format_set_flags, format_values};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::preflight::error::PreflightError;
@@ -33,7 +33,7 @@ impl Diagnosis<'_> {
     /// The message may be older than the quota's last change, so the amounts come from the quota as it is now.
     fn quota_remedy(&self, excess: &QuotaExcess<'_>, pods: u64) -> Remedy {
         let namespace = &self.workload.reference.namespace;
-        let Some(hard) = self.facts.quota.as_ref().and_then(|quota| excess.raised_limits(quota, pods)) else {
+        let Some(hard) = self.facts.quota.as_ref().and_then(|quota| quota.raised_limits(excess, pods)) else {
             return Remedy::Inspect(Suggestion::kubectl("describe resourcequotas").in_namespace(namespace));
         };
         if hard.is_empty() {

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use crate::core::model::resources::ResourceKey;
-use crate::core::model::resources::quantity::{Bytes, Millicores};
+use crate::core::model::quota_message::{QuotaExcess, format_amount, parse_amount};
 
 /// The quantities of a `ResourceQuota`, by resource.
 #[derive(Default)]
@@ -14,50 +13,19 @@ pub(crate) struct QuotaAmounts {
     pub used: BTreeMap<String, String>,
 }
 
-/// From `exceeded quota: NAME, requested: pods=1, used: pods=2, limited: pods=2`.
-pub(crate) struct QuotaExcess<'a> {
-    pub quota: &'a str,
-    /// What one pod needs of each resource that was exceeded.
-    requested: BTreeMap<&'a str, &'a str>,
-}
-
-impl<'a> QuotaExcess<'a> {
-    pub(crate) fn parse(message: &'a str) -> Option<Self> {
-        let (_, details) = message.split_once("exceeded quota: ")?;
-        let (quota, details) = details.split_once(", requested: ")?;
-        let (requested, _) = details.split_once(", used: ")?;
-        let requested = requested.split(',').map(|one| one.split_once('=')).collect::<Option<BTreeMap<_, _>>>()?;
-
-        // An admission webhook may write any text.
-        let is_safe = is_plain(quota) && !quota.contains('/') && requested.keys().copied().all(is_plain);
-        is_safe.then_some(Self { quota, requested })
-    }
-
+impl QuotaAmounts {
     /// The limits that are too low for this many more pods, with the amounts that suffice.
-    pub(super) fn raised_limits(&self, quota: &QuotaAmounts, pods: u64) -> Option<Map<String, Value>> {
+    pub(super) fn raised_limits(&self, excess: &QuotaExcess<'_>, pods: u64) -> Option<Map<String, Value>> {
         let mut raised = Map::new();
-        for (resource, each) in &self.requested {
-            let Some(hard) = quota.hard.get(*resource) else { continue };
-            let key = if resource.ends_with("cpu") { ResourceKey::LimitsCpu } else { ResourceKey::LimitsMemory };
-            let used = amount(key, quota.used.get(*resource)?)?;
-            let needed = used.checked_add(amount(key, each)?.checked_mul(pods)?)?;
-            if needed > amount(key, hard)? {
-                raised.insert((*resource).to_owned(), key.exact(needed).into());
+        for (&resource, each) in &excess.requested {
+            let Some(hard) = self.hard.get(resource) else { continue };
+            let used = parse_amount(resource, self.used.get(resource)?)?;
+            let needed = used.checked_add(parse_amount(resource, each)?.checked_mul(pods)?)?;
+            if needed > parse_amount(resource, hard)? {
+                raised.insert(resource.to_owned(), format_amount(resource, needed).into());
             }
         }
         Some(raised)
-    }
-}
-
-fn is_plain(name: &str) -> bool {
-    name.chars().all(|c| c.is_ascii_alphanumeric() || "-./_".contains(c))
-}
-
-fn amount(key: ResourceKey, text: &str) -> Option<u64> {
-    if key.is_cpu() {
-        Millicores::parse(text).ok().map(Millicores::get)
-    } else {
-        Bytes::parse(text).ok().map(Bytes::get)
     }
 }
 
@@ -78,6 +46,6 @@ mod tests {
             hard: [("limits.cpu".to_owned(), hard.to_owned())].into(),
             used: [("limits.cpu".to_owned(), "1".to_owned())].into(),
         };
-        assert_eq!(QuotaExcess::parse(message).unwrap().raised_limits(&quota, 2).map(Value::Object), Some(want));
+        assert_eq!(quota.raised_limits(&QuotaExcess::parse(message).unwrap(), 2).map(Value::Object), Some(want));
     }
 }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use super::{POLL_INTERVAL, notice, values_mismatch};
 use crate::core::base::time::{ConnectedInstant, after, elapsed};
+use crate::core::model::quota_message::exceeds_quota;
 use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{Entry, Stage};
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::monitor::{StartupVerdict, max_duration};
-use crate::core::record::startup::trial::{Action, Response, exceeds_quota};
+use crate::core::record::startup::trial::{Action, Response};
 use crate::core::record::startup::{StartupCheck, StartupFailure};
 use crate::core::rollout::machine::progress::Progress;
 use crate::core::rollout::machine::reconciler::{PendingOutput, Rollout};
