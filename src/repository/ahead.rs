@@ -197,7 +197,7 @@ impl Repository {
             let options = &self.options_for(request, options);
             let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
             let lookup = Lookup { snapshot, forecast, ..self.lookup(workload, live, desired, options) };
-            if let Ok(placement) = place(lookup, &self.script_outputs, &self.consumers) {
+            if let Ok(placement) = place(lookup, &self.consumers) {
                 edits.extend(placement.files);
             }
             on_done();

@@ -46,7 +46,6 @@ use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 pub use self::discovery::declaration::{Declaration, DeclaredRelease};
 use self::discovery::select::Lookup;
-use self::edit::generated::ScriptOutputs;
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
 pub use self::edit::take_out::TakeOut;
@@ -70,7 +69,6 @@ use crate::core::model::workload::WorkloadRef;
 pub struct Repository {
     catalog: Catalog,
     consumers: Consumers,
-    script_outputs: ScriptOutputs,
     edits: Edits,
     /// The same, as they were applied.
     steps: Vec<Edits>,
@@ -155,7 +153,6 @@ impl Repository {
         let catalog = Catalog::new(files, renderer, remotes);
         let consumers = Consumers::read(&catalog);
         Self {
-            script_outputs: ScriptOutputs::scan(consumers.scripts()),
             catalog,
             consumers,
             edits: Edits::new(),
@@ -259,7 +256,7 @@ impl Repository {
     ) -> Result<Placement, PlacementError> {
         let search = |options: &PlacementOptions| {
             let lookup = self.lookup(workload, live, desired, options);
-            let place = |lookup: Lookup<'_>| place(lookup, &self.script_outputs, &self.consumers);
+            let place = |lookup: Lookup<'_>| place(lookup, &self.consumers);
             match &options.take_out {
                 Some(take_out) => edit::take_out::then_place(lookup, take_out, place),
                 None => place(lookup),

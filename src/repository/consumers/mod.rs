@@ -15,6 +15,7 @@ mod destination;
 mod helmfile;
 mod kind;
 mod listing;
+mod outputs;
 mod paths;
 mod shell;
 pub(super) mod stages;
@@ -27,6 +28,7 @@ use std::fmt;
 use self::action::{Action, helm_values};
 use self::destination::Destination;
 use self::kind::Kind;
+use self::outputs::ScriptOutputs;
 use self::paths::{Match, Reference};
 use self::statement::{PARAMETER, Statement, Text, VARIABLE};
 use super::discovery::catalog::Catalog;
@@ -78,17 +80,16 @@ pub(crate) enum Reach {
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     texts: Vec<Text>,
+    pub outputs: ScriptOutputs,
 }
 
 impl Consumers {
     pub(crate) fn read(catalog: &Catalog) -> Self {
         let text = |file: &str| kind::read(catalog, file).map(|(kind, text)| Text::new(file, kind, &text));
-        Self { texts: catalog.files.under("").filter_map(text).collect() }
-    }
-
-    /// The scripts, Makefiles and CI workflows, each with its text.
-    pub(crate) fn scripts(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.texts.iter().filter(|text| text.kind == Kind::Script).map(|text| (text.file.as_str(), text.text.as_str()))
+        let texts = catalog.files.under("").filter_map(text).collect::<Vec<_>>();
+        let scripts = texts.iter().filter(|text| text.kind == Kind::Script);
+        let outputs = ScriptOutputs::scan(scripts.map(|script| (script.file.as_str(), script.text.as_str())));
+        Self { texts, outputs }
     }
 
     /// Whether a script deploys a helmfile without naming an environment.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::environments::{Affected, InUse};
-use super::generated::{ScriptOutputs, is_marked, marked_generator};
+use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -61,13 +61,13 @@ impl Risks {
     pub(super) fn check_generated(
         &mut self,
         verifier: &Verifier<'_>,
-        script_outputs: &ScriptOutputs,
+        consumers: &Consumers,
         location: &EditLocation,
     ) -> Result<(), PlacementError> {
         let Lookup { snapshot, options, .. } = verifier.lookup;
         for file in location.setup.keys().chain([&location.file]) {
-            let literal = script_outputs.generator_of(file);
-            let script = literal.clone().or_else(|| script_outputs.possible_generator_of(snapshot, file));
+            let literal = consumers.outputs.generator_of(file);
+            let script = literal.clone().or_else(|| consumers.outputs.possible_generator_of(snapshot, file));
             let is_written = if verifier.selected.is_named_by_owner { literal.is_some() } else { script.is_some() };
             let tool = marked_generator(snapshot, file);
             if is_marked(snapshot, file) || is_written && !options.allow_shared {

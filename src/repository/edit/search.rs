@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::candidates;
-use super::generated::ScriptOutputs;
 use super::locations::{EditLocation, Preference};
 use super::order::is_unsynced;
 use super::risks::Risks;
@@ -65,7 +64,6 @@ pub struct Placement {
 #[derive(Clone)]
 struct Search<'a> {
     verifier: &'a Verifier<'a>,
-    script_outputs: &'a ScriptOutputs,
     consumers: &'a Consumers,
     desired: &'a ContainerResources,
     /// The edits planned for earlier workloads, and those accepted so far for this one.
@@ -77,11 +75,7 @@ struct Search<'a> {
 }
 
 /// Finds the edit that gives a workload its desired resources. Writes nothing to the work tree.
-pub(crate) fn place(
-    lookup: Lookup<'_>,
-    script_outputs: &ScriptOutputs,
-    consumers: &Consumers,
-) -> Result<Placement, PlacementError> {
+pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placement, PlacementError> {
     let (selected, desired) = (lookup.select()?, lookup.desired);
     let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
     let output = lookup.render(lookup.snapshot, &leaf);
@@ -121,8 +115,7 @@ pub(crate) fn place(
     let twins = selected.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
     let mut risks = Risks { unverified, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
     risks.check_operated(&verifier, &changes)?;
-    let mut search =
-        Search { verifier: &verifier, script_outputs, consumers, desired, edits, current: current.clone(), risks };
+    let mut search = Search { verifier: &verifier, consumers, desired, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
 
@@ -404,7 +397,7 @@ impl Search<'_> {
                 }
                 let mut risks = self.risks.clone();
                 risks.check_followers(self.verifier, location, followers)?;
-                risks.check_generated(self.verifier, self.script_outputs, location)?;
+                risks.check_generated(self.verifier, self.consumers, location)?;
                 risks.check_against_release(self.verifier, &edits, location, &values)?;
                 risks.check_other_environments(self.verifier, self.consumers, &edits, &edited)?;
                 risks.check_consumers(self.verifier, self.consumers, &edits, &edited)?;

@@ -1,0 +1,156 @@
+//! An index of the paths that shell scripts write. It also covers a file that an edit would create, and one far below
+//! the output directory of a generator.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::repository::files::{Snapshot, ancestors, base_name, child, folder, is_yaml, join};
+
+static VARIABLE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\$(?:\{[^}]*\}|\([^)]*\)|\w+)").expect("the pattern is valid"));
+
+/// The paths that the repository's scripts write, each with the command's location, such as `line 3 of Makefile`.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptOutputs {
+    /// Files and directories. `*/NAME` is a file in a computed directory.
+    paths: BTreeMap<String, String>,
+    /// The paths after a generator's output flag. Unlike the target of a `>`, they may be directories.
+    directories: BTreeMap<String, String>,
+    /// Paths with a computed part.
+    patterns: Vec<(Regex, String)>,
+}
+
+impl ScriptOutputs {
+    /// `scripts`: the name and text of each.
+    pub(super) fn scan<'a>(scripts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let (mut paths, mut patterns) = (BTreeMap::new(), Vec::new());
+        let mut directories = BTreeMap::new();
+        for (script, text) in scripts.filter(|(file, text)| is_shell(file, text)) {
+            for (number, line) in text.lines().enumerate() {
+                // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
+                if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
+                    continue;
+                }
+                let written = resolve(script, output_paths(line));
+                let (computed, fixed) = written.partition::<Vec<_>, _>(|path| path.contains('*'));
+                let written =
+                    fixed.into_iter().chain(name_in_computed_directory(line, text).map(|name| child("*", name)));
+                let location = || format!("line {} of {script}", number + 1);
+                paths.extend(written.map(|path| (path, location())));
+                if runs_generator(line) {
+                    let after_flags = output_paths(&line.replace('>', " "));
+                    directories.extend(resolve(script, after_flags).map(|path| (path, location())));
+                }
+                let computed = computed.iter().filter_map(|path| computed_path_pattern(path));
+                patterns.extend(computed.chain(computed_name_pattern(line)).map(|pattern| (pattern, location())));
+            }
+        }
+        // Output to the root directory says nothing about any one file.
+        directories.remove("");
+        Self { paths, directories, patterns }
+    }
+
+    /// The command that appears to generate a file, by its literal path or that of a directory.
+    pub(crate) fn generator_of(&self, file: &str) -> Option<String> {
+        self.paths.get(file).or_else(|| ancestors(file).find_map(|path| self.directories.get(path))).cloned()
+    }
+
+    /// A command whose output path has a variable, and may stand for the file.
+    pub(crate) fn possible_generator_of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
+        // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
+        let by_name = self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
+        let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
+        by_name.or_else(by_pattern).cloned()
+    }
+}
+
+/// The paths from the root. A script may run in the root or in its own directory.
+fn resolve(script: &str, paths: Vec<String>) -> impl Iterator<Item = String> {
+    paths.into_iter().flat_map(move |path| [join("", &path), join(folder(script), &path)]).flatten()
+}
+
+/// Whether `>` is a redirection in a script.
+fn is_shell(file: &str, text: &str) -> bool {
+    let name = base_name(file).to_lowercase();
+    ["makefile", "justfile", "taskfile.yaml", "taskfile.yml", ".gitlab-ci.yml"].contains(&name.as_str())
+        || matches!(name.rsplit_once('.'), Some((_, "sh" | "bash" | "mk" | "just")))
+        || file.starts_with(".github/workflows/")
+        || text.starts_with("#!") && text.lines().next().is_some_and(|interpreter| interpreter.contains("sh"))
+}
+
+fn runs_generator(line: &str) -> bool {
+    ["kustomize", "helm", "jsonnet", "gojsontoyaml", "ytt", "cue ", "tk ", "cdk8s", "envsubst", "timoni"]
+        .iter()
+        .any(|name| line.contains(name))
+}
+
+/// The name of the YAML file in `generator > $DIR/NAME`, or in `generator > $FILE` if the script assigns `FILE`.
+/// Temporary files are ignored.
+fn name_in_computed_directory<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
+    let (_, target) = line.rsplit_once('>').filter(|(command, _)| runs_generator(command))?;
+    let variable = target.trim().trim_matches('"').strip_prefix('$')?.trim_matches(['{', '}']);
+    let mut statements = script.lines().map(|statement| statement.trim_start().trim_start_matches("local "));
+    let path = statements.find_map(|statement| statement.strip_prefix(variable)?.strip_prefix('=')).unwrap_or(target);
+    let name = base_name(path.trim().trim_end_matches('"'));
+    (is_yaml(name) && !path.to_lowercase().contains("tmp")).then_some(name)
+}
+
+/// A pattern for the paths that `generator > $NAME.patch.yaml` may write. `None` for `>>`, or if the name has no fixed
+/// part besides the extension.
+fn computed_name_pattern(line: &str) -> Option<Regex> {
+    let converts = |command: &str| command.split_whitespace().any(|word| ["yq", "jq", "istioctl"].contains(&word));
+    let (command, target) =
+        line.rsplit_once('>').filter(|(command, _)| runs_generator(command) || converts(command))?;
+    let target = VARIABLE.replace_all(target, "*").replace(['"', '\'', ';'], "");
+    let path = target.split_whitespace().next().filter(|_| !command.ends_with('>'))?.trim_start_matches("./");
+    let (stem, _) = base_name(path).rsplit_once('.')?;
+    if !stem.contains('*') || !stem.contains(char::is_alphabetic) {
+        return None;
+    }
+    Regex::new(&format!("(?:^|/){}$", regex::escape(path).replace(r"\*", "[^/]+"))).ok()
+}
+
+/// A pattern for the files at or below a path in which `*` is a variable, which may hold several segments.
+fn computed_path_pattern(path: &str) -> Option<Regex> {
+    Regex::new(&format!("^{}(?:/|$)", regex::escape(path).replace(r"\*", ".*"))).ok()
+}
+
+/// The files and directories that a command line writes: after `>`, or after an output flag of a generator. A variable
+/// becomes `*`.
+fn output_paths(line: &str) -> Vec<String> {
+    let is_generator = runs_generator(line);
+    // `>>` only appends, so its target is not a generated file.
+    let line = line.replace(">>", " append ").replace('>', " > ").replace('=', " ");
+    let tokens = line.split_whitespace().map(|token| token.trim_matches(['"', '\'', ';', ')'])).collect::<Vec<_>>();
+    let precedes_output = |token: &str| {
+        token == ">" || is_generator && ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&token)
+    };
+    let target = |pair: &[&str]| {
+        let Some((start, _)) = pair[1].split_once(['$', '{', '%']) else { return Some(pair[1].to_owned()) };
+        let path = VARIABLE.replace_all(pair[1], "*").replace(['"', '\''], "");
+        let path = path.split_once(['$', '{', '%']).map_or_else(|| path.clone(), |(known, _)| format!("{known}*"));
+        // Without a fixed directory, the path says nothing about any one file.
+        (is_generator && !["", "."].contains(&folder(start))).then_some(path)
+    };
+    let targets = tokens.windows(2).filter(|pair| precedes_output(pair[0])).filter_map(target);
+    targets.filter(|path| !path.is_empty()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("\tkustomize build src >out/all.yaml", &["out/all.yaml"])]
+    #[case("helm template web . --output-dir=rendered", &["rendered"])]
+    #[case("kustomize build \"$env\" > \"out/$env.yaml\"", &["out/*.yaml"])]
+    #[case("kubectl get pods -o yaml", &[])]
+    #[case("echo done >> apps/web.yaml", &[])]
+    fn output_paths_of_a_command(#[case] line: &str, #[case] want: &[&str]) {
+        assert_eq!(output_paths(line), want);
+    }
+}
