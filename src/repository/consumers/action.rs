@@ -2,6 +2,7 @@
 
 use super::destination::has_destination;
 use super::kind::Kind;
+use super::output_syntax::{Output, is_download};
 use super::stages::is_in;
 use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
 use crate::repository::files::{base_name, is_yaml};
@@ -177,13 +178,12 @@ fn write(text: &Text, line: usize, words: &[&str], index: usize) -> Option<Actio
         && index == 0
         && words[0].strip_suffix(':').is_some_and(is_yaml)
         && !words[0].contains(['%', VARIABLE, PARAMETER])
-        && !text.lines().get(line + 1).is_some_and(|recipe| recipe.contains("curl ") || recipe.contains("wget "));
+        && !text.lines().get(line + 1).is_some_and(|recipe| is_download(recipe));
     let opens_to_write =
         words.iter().any(|word| word.ends_with("open")) && words[index..].iter().any(|word| is_in("w wb w+", word));
     let is_call_target =
         |call: &&str| previous.contains(call) || words.get(index + 1).is_some_and(|next| next.contains(call));
-    let is_output = is_in("> -o -O --out dest: output:", previous)
-        || previous.starts_with("--output")
+    let is_output = Output::after(previous).is_some()
         || previous == "filename" && text.kind == Kind::DeployTool
         || runs("tee sponge")
         || WRITING_CALLS.iter().any(is_call_target);

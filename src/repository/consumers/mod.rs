@@ -15,6 +15,7 @@ mod destination;
 mod helmfile;
 mod kind;
 mod listing;
+mod output_syntax;
 mod outputs;
 mod paths;
 mod shell;
@@ -28,6 +29,7 @@ use std::fmt;
 use self::action::{Action, helm_values};
 use self::destination::Destination;
 use self::kind::Kind;
+use self::output_syntax::Output;
 use self::outputs::ScriptOutputs;
 use self::paths::{Match, Reference};
 use self::statement::{PARAMETER, Statement, Text, VARIABLE};
@@ -212,7 +214,8 @@ impl<'a> EditedFile<'a> {
                 let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
                 let action = reference.action(text, statement, *route == Route::Ancestor);
                 let is_literal = is_literal(statement, reference);
-                let is_redirected = statement.words[..index].last().is_some_and(|word| word == ">");
+                let output = statement.words[..index].last().and_then(|word| Output::after(word));
+                let writes_one_file = output.is_some_and(|output| !output.may_be_directory());
                 let usage = match action {
                     Action::Checks => continue,
                     Action::Deploys => {
@@ -230,8 +233,8 @@ impl<'a> EditedFile<'a> {
                             Usage::MayWrite
                         }
                     }
-                    // A redirection cannot write a directory, so the name of its file is unknown.
-                    Action::Writes if is_redirected && *route != Route::File => Usage::MayWrite,
+                    // Only the directory matches, so the name of the written file is unknown.
+                    Action::Writes if writes_one_file && *route != Route::File => Usage::MayWrite,
                     Action::Writes if certainty == Match::Certain => Usage::Writes,
                     Action::Scaffolds if is_owned && certainty == Match::Certain => Usage::Writes,
                     Action::Amends if certainty == Match::Certain && self.is_copied_into(statement, index, path) => {

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::output_syntax::{Output, is_download, separate_redirections, split_at_redirection};
 use crate::repository::files::{Snapshot, ancestors, base_name, child, folder, is_yaml, join};
 
 static VARIABLE: LazyLock<Regex> =
@@ -30,18 +31,18 @@ impl ScriptOutputs {
         for (script, text) in scripts.filter(|(file, text)| is_shell(file, text)) {
             for (number, line) in text.lines().enumerate() {
                 // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
-                if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
+                if line.trim_start().starts_with('#') || is_download(line) {
                     continue;
                 }
-                let written = resolve(script, output_paths(line));
+                let outputs = output_paths(line);
+                let written = outputs.iter().flat_map(|output| resolve(script, &output.path));
                 let (computed, fixed) = written.partition::<Vec<_>, _>(|path| path.contains('*'));
                 let written =
                     fixed.into_iter().chain(name_in_computed_directory(line, text).map(|name| child("*", name)));
                 let location = || format!("line {} of {script}", number + 1);
                 paths.extend(written.map(|path| (path, location())));
-                if runs_generator(line) {
-                    let after_flags = output_paths(&line.replace('>', " "));
-                    directories.extend(resolve(script, after_flags).map(|path| (path, location())));
+                for output in outputs.iter().filter(|output| output.kind.may_be_directory()) {
+                    directories.extend(resolve(script, &output.path).map(|path| (path, location())));
                 }
                 let computed = computed.iter().filter_map(|path| computed_path_pattern(path));
                 patterns.extend(computed.chain(computed_name_pattern(line)).map(|pattern| (pattern, location())));
@@ -67,8 +68,8 @@ impl ScriptOutputs {
 }
 
 /// The paths from the root. A script may run in the root or in its own directory.
-fn resolve(script: &str, paths: Vec<String>) -> impl Iterator<Item = String> {
-    paths.into_iter().flat_map(move |path| [join("", &path), join(folder(script), &path)]).flatten()
+fn resolve(script: &str, path: &str) -> impl Iterator<Item = String> {
+    [join("", path), join(folder(script), path)].into_iter().flatten()
 }
 
 /// Whether `>` is a redirection in a script.
@@ -89,7 +90,7 @@ fn runs_generator(line: &str) -> bool {
 /// The name of the YAML file in `generator > $DIR/NAME`, or in `generator > $FILE` if the script assigns `FILE`.
 /// Temporary files are ignored.
 fn name_in_computed_directory<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
-    let (_, target) = line.rsplit_once('>').filter(|(command, _)| runs_generator(command))?;
+    let (_, target) = split_at_redirection(line).filter(|(command, _)| runs_generator(command))?;
     let variable = target.trim().trim_matches('"').strip_prefix('$')?.trim_matches(['{', '}']);
     let mut statements = script.lines().map(|statement| statement.trim_start().trim_start_matches("local "));
     let path = statements.find_map(|statement| statement.strip_prefix(variable)?.strip_prefix('=')).unwrap_or(target);
@@ -102,7 +103,7 @@ fn name_in_computed_directory<'a>(line: &'a str, script: &'a str) -> Option<&'a 
 fn computed_name_pattern(line: &str) -> Option<Regex> {
     let converts = |command: &str| command.split_whitespace().any(|word| ["yq", "jq", "istioctl"].contains(&word));
     let (command, target) =
-        line.rsplit_once('>').filter(|(command, _)| runs_generator(command) || converts(command))?;
+        split_at_redirection(line).filter(|(command, _)| runs_generator(command) || converts(command))?;
     let target = VARIABLE.replace_all(target, "*").replace(['"', '\'', ';'], "");
     let path = target.split_whitespace().next().filter(|_| !command.ends_with('>'))?.trim_start_matches("./");
     let (stem, _) = base_name(path).rsplit_once('.')?;
@@ -117,25 +118,31 @@ fn computed_path_pattern(path: &str) -> Option<Regex> {
     Regex::new(&format!("^{}(?:/|$)", regex::escape(path).replace(r"\*", ".*"))).ok()
 }
 
-/// The files and directories that a command line writes: after `>`, or after an output flag of a generator. A variable
-/// becomes `*`.
-fn output_paths(line: &str) -> Vec<String> {
+struct OutputPath {
+    /// A variable is written as `*`.
+    path: String,
+    kind: Output,
+}
+
+/// The files and directories that a command line writes: after `>`, or after an output flag of a generator.
+fn output_paths(line: &str) -> Vec<OutputPath> {
     let is_generator = runs_generator(line);
-    // `>>` only appends, so its target is not a generated file.
-    let line = line.replace(">>", " append ").replace('>', " > ").replace('=', " ");
+    let line = separate_redirections(line).replace('=', " ");
     let tokens = line.split_whitespace().map(|token| token.trim_matches(['"', '\'', ';', ')'])).collect::<Vec<_>>();
-    let precedes_output = |token: &str| {
-        token == ">" || is_generator && ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&token)
-    };
-    let target = |pair: &[&str]| {
-        let Some((start, _)) = pair[1].split_once(['$', '{', '%']) else { return Some(pair[1].to_owned()) };
-        let path = VARIABLE.replace_all(pair[1], "*").replace(['"', '\''], "");
-        let path = path.split_once(['$', '{', '%']).map_or_else(|| path.clone(), |(known, _)| format!("{known}*"));
-        // Without a fixed directory, the path says nothing about any one file.
-        (is_generator && !["", "."].contains(&folder(start))).then_some(path)
-    };
-    let targets = tokens.windows(2).filter(|pair| precedes_output(pair[0])).filter_map(target);
-    targets.filter(|path| !path.is_empty()).collect()
+
+    let outputs = tokens.windows(2).filter_map(|pair| {
+        let kind = if is_generator { Output::of_generator_after(pair[0]) } else { Output::redirection_after(pair[0]) };
+        Some(OutputPath { kind: kind?, path: target_path(pair[1], is_generator)? })
+    });
+    outputs.filter(|output| !output.path.is_empty()).collect()
+}
+
+fn target_path(word: &str, is_generator: bool) -> Option<String> {
+    let Some((start, _)) = word.split_once(['$', '{', '%']) else { return Some(word.to_owned()) };
+    let path = VARIABLE.replace_all(word, "*").replace(['"', '\''], "");
+    let path = path.split_once(['$', '{', '%']).map_or_else(|| path.clone(), |(known, _)| format!("{known}*"));
+    // Without a fixed directory, the path says nothing about any one file.
+    (is_generator && !["", "."].contains(&folder(start))).then_some(path)
 }
 
 #[cfg(test)]
@@ -150,7 +157,10 @@ mod tests {
     #[case("kustomize build \"$env\" > \"out/$env.yaml\"", &["out/*.yaml"])]
     #[case("kubectl get pods -o yaml", &[])]
     #[case("echo done >> apps/web.yaml", &[])]
+    #[case("echo \"checking -> apps/web.yaml\"", &[])]
+    #[case("echo \"==> apps/web.yaml\"", &[])]
     fn output_paths_of_a_command(#[case] line: &str, #[case] want: &[&str]) {
-        assert_eq!(output_paths(line), want);
+        let paths = output_paths(line).into_iter().map(|output| output.path);
+        assert_eq!(paths.collect::<Vec<_>>(), want);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use super::kind::Kind;
+use super::output_syntax::separate_redirections;
 use super::paths::Reference;
 use super::shell;
 use super::variables::{definition, expand};
@@ -340,15 +341,14 @@ pub(super) fn words(line: &str) -> Vec<String> {
     if line.contains("join(") || line.contains("Join(") {
         line = line.replace("\", \"", "/").replace("', '", "/").replace(", \"", &below_variable);
     }
-    let line = line.replace(['"', '\''], "").replace(">>", " append ").replace("=>", " ").replace("->", " ");
+    let line = separate_redirections(&line.replace(['"', '\''], ""));
     let line = shell::expand_braces(line).replace(" -Rf ", " -R -f ");
     // With any other value, such as `none` or a variable, the command may deploy.
     let line = ["client", "server", "true"]
         .iter()
         .fold(line, |line, mode| line.replace(&format!("--dry-run={mode}"), "--dry-run"));
     let line = line.replace("--dry-run=", "--dry-run-mode=");
-    let line =
-        line.replace('>', " > ").replace(';', " ; ").replace("&&", " && ").replace("||", " ; ").replace('|', " | ");
+    let line = line.replace(';', " ; ").replace("&&", " && ").replace("||", " ; ").replace('|', " | ");
     let words = line.split(|next: char| next.is_whitespace() || "=,()[]{}`<".contains(next));
     words.map(|word| word.trim_start_matches('@')).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
