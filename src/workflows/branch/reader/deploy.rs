@@ -53,7 +53,7 @@ impl BranchReader {
         match self.render_merge(&query).await? {
             Ok(merged) if merged.is_deployed_to(&query.live.workload) => Ok(false),
             Err(PlacementError::Absent { .. }) => Ok(false),
-            Ok(_) | Err(_) => self.with(&self.head, move |head| !head.matches_only_by_name(&query)).await,
+            Ok(_) | Err(_) => self.with_commit(&self.head, move |head| !head.matches_only_by_name(&query)).await,
         }
     }
 

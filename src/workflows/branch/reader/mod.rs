@@ -1,18 +1,38 @@
 //! Reads what HEAD, its merge base and the deployed branch give a workload. It reads commits, not the work tree.
+//!
+//! [`BranchReader::read`] asks the cluster what deploys the workload, finds the files of its source, and renders them if
+//! the branch touches one. Workloads share most of that work, so the reader keeps these caches:
+//!
+//! | module | keeps | for each |
+//! |---|---|---|
+//! | `commits` | the index of the files | commit |
+//! | `deployed_branches` | the deployed branch and its merge base | set of synced revisions |
+//! | `changed_objects` | the objects that the branch changes | merge base |
+//! | `readable` | the workloads that an edit must leave readable | namespace |
+//! | `namesakes` | the workloads that may share a name | kind |
+//!
+//! In a nested `Result`, the outer error is a failure of git or the cluster, or an interrupt. The inner one says why one
+//! workload's source cannot be read.
 
+mod cache;
+mod changed_objects;
+mod commits;
 mod deploy;
+mod deployed_branches;
 pub(super) mod namesakes;
 pub(super) mod others;
 pub(super) mod owners;
 mod past;
 mod proposals;
 mod readable;
+mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::Value;
 
+use self::cache::Cache;
 use super::deployed::{Deployed, Problem};
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
@@ -20,19 +40,15 @@ use crate::cli::ui::signals;
 use crate::cluster::gitops;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};
+use crate::core::preflight::branch::values::BranchValues;
 use crate::error::{CommandError, CommandResult};
-use crate::repository::committed::objects::{
-    self, BuildChanges, ComparedBuilds, ObjectChange, ObjectPair, RenderedObject,
-};
-use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery, Synced, settings};
+use crate::repository::committed::objects::{BuildChanges, ComparedBuilds, ObjectChange};
+use crate::repository::committed::{Rendition, SourceQuery, settings};
 use crate::repository::error::PlacementError;
-use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::live::LiveSource;
-use crate::repository::{PlacementOptions, Renderer, Tools};
+use crate::repository::{PlacementOptions, Tools};
 use crate::workflows::live_source::live_source;
-use crate::workflows::renderers::blocking;
 
 pub(crate) struct BranchReader {
     pub(super) session: Session,
@@ -45,19 +61,13 @@ pub(crate) struct BranchReader {
     options: PlacementOptions,
     /// The commit under review.
     pub head: String,
-    /// The index of each commit that has been read.
-    commits: Mutex<BTreeMap<String, Arc<Mutex<Committed>>>>,
-    /// What each set of synced revisions stands for.
-    deployed: Mutex<BTreeMap<Synced, FoundDeployed>>,
-    /// The objects that differ from each merge base.
-    pairs: Mutex<BTreeMap<String, Arc<[ObjectPair]>>>,
+    commits: commits::Indexes,
+    deployed: deployed_branches::DeployedBranches,
+    pairs: changed_objects::ObjectPairs,
     compared_builds: ComparedBuilds,
-    /// The workloads of each namespace.
-    neighbors: tokio::sync::Mutex<BTreeMap<String, Vec<Arc<SourceQuery>>>>,
+    neighbors: readable::Neighbors,
     namesakes: tokio::sync::Mutex<namesakes::Namesakes>,
 }
-
-type FoundDeployed = Result<Arc<Deployed>, Problem>;
 
 pub(crate) enum Reading {
     /// The repository has no source of the workload.
@@ -110,9 +120,9 @@ impl BranchReader {
             remotes: git.remotes().await,
             options: PlacementOptions::default(),
             head,
-            commits: Mutex::default(),
-            deployed: Mutex::default(),
-            pairs: Mutex::default(),
+            commits: Cache::default(),
+            deployed: Cache::default(),
+            pairs: Cache::default(),
             compared_builds: ComparedBuilds::default(),
             neighbors: tokio::sync::Mutex::default(),
             namesakes: tokio::sync::Mutex::default(),
@@ -137,32 +147,6 @@ impl BranchReader {
         let Ok(query) = self.query(workload).await? else { return Ok(None) };
         let at_head = self.render(&self.head, &query, None).await?.ok();
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok())
-    }
-
-    /// The objects with pods or resources that the branch changes.
-    pub(super) async fn changed_objects(
-        &self,
-        deployed: &Deployed,
-    ) -> CommandResult<BTreeMap<RenderedObject, ObjectChange>> {
-        let objects_at = async |commit: &str| {
-            let files = deployed.changed.clone();
-            self.with(commit, move |committed| committed.deployed_objects(&files)).await
-        };
-        Ok(objects::changes(&objects::pairs(objects_at(&deployed.base).await?, &objects_at(&self.head).await?)))
-    }
-
-    async fn object_pairs(&self, deployed: &Deployed) -> CommandResult<Arc<[ObjectPair]>> {
-        let known = self.pairs.lock().unwrap_or_else(PoisonError::into_inner).get(&deployed.base).cloned();
-        if let Some(known) = known {
-            return Ok(known);
-        }
-        let objects_at = async |commit: &str| {
-            let files = deployed.changed.clone();
-            self.with(commit, move |committed| committed.objects_reading(&files)).await
-        };
-        let pairs: Arc<[_]> = objects::pairs(objects_at(&deployed.base).await?, &objects_at(&self.head).await?).into();
-        self.pairs.lock().unwrap_or_else(PoisonError::into_inner).insert(deployed.base.clone(), pairs.clone());
-        Ok(pairs)
     }
 
     /// `always` renders the source even if the branch does not touch it.
@@ -244,18 +228,18 @@ impl BranchReader {
         {
             return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
-        let values = match self.values(&query, &deployed, base.as_ref(), &head).await? {
+        let values = match self.branch_values(&query, &deployed, base.as_ref(), &head).await? {
             Ok(values) => {
                 BranchValues { replaced: proposals.replaced(&head.values), proposed: proposals.latest_values, ..values }
             }
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
-        let mut source = self.source(&query, values, deployed, base.as_ref(), head).await?;
+        let mut source = self.branch_source(&query, values, deployed, base.as_ref(), head).await?;
         source.files = files;
         Ok(Reading::Read(source))
     }
 
-    async fn source(
+    async fn branch_source(
         &self,
         query: &Arc<SourceQuery>,
         values: BranchValues,
@@ -269,9 +253,9 @@ impl BranchReader {
         let earlier = base.cloned();
         let changed = deployed.changed.clone();
         let at_base = self
-            .with(&deployed.base, move |base| earlier.map(|earlier| base.rendered_files(&earlier, &changed)))
+            .with_commit(&deployed.base, move |base| earlier.map(|earlier| base.rendered_files(&earlier, &changed)))
             .await?;
-        self.with(&self.head, move |committed| {
+        self.with_commit(&self.head, move |committed| {
             Box::new(BranchSource {
                 shared_with,
                 files: committed.inputs_of(&head),
@@ -299,7 +283,7 @@ impl BranchReader {
             let query = query.clone();
             let source = source.clone();
             let changed = deployed.changed.clone();
-            self.with(commit, move |committed| committed.other_environments(&query, &source, &changed)).await
+            self.with_commit(commit, move |committed| committed.other_environments(&query, &source, &changed)).await
         };
         Ok(at(&self.head).await?.changed_since(&at(&deployed.base).await?))
     }
@@ -308,15 +292,6 @@ impl BranchReader {
         let versions = self.documents([&deployed.base, &self.head], &(files & &deployed.changed)).await?;
         let are_plain = versions.iter().all(|[before, after]| settings::are_plainly_unrelated(before, after));
         Ok(are_plain && !versions.is_empty() && deployed.submodules.is_empty() && deployed.with_resources.is_empty())
-    }
-
-    /// The documents of each file at two commits.
-    async fn documents(&self, [from, to]: [&str; 2], files: &BTreeSet<String>) -> CommandResult<Vec<[Value; 2]>> {
-        let at = async |commit: &str| {
-            let files = files.clone();
-            self.with(commit, move |committed| committed.documents(&files).into_values()).await
-        };
-        Ok(at(from).await?.zip(at(to).await?).map(|(before, after)| [before.into(), after.into()]).collect())
     }
 
     /// For a workload that HEAD does not render.
@@ -332,87 +307,10 @@ impl BranchReader {
         let has_moved =
             elsewhere.iter().any(|(object, change)| object.may_be(&query.workload) && *change != ObjectChange::Removed);
         let changed = deployed.changed.clone();
-        let before = self.with(&deployed.base, move |base| base.documents(&changed)).await?;
-        let is_proven = self.with(&self.head, move |head| head.proves_removal(&query, &base, &before)).await?;
+        let before = self.with_commit(&deployed.base, move |base| base.documents(&changed)).await?;
+        let is_proven = self.with_commit(&self.head, move |head| head.proves_removal(&query, &base, &before)).await?;
         let is_removed = is_proven && !has_moved && deployed.submodules.is_empty();
         Ok(if is_removed { Reading::Removed(deployed) } else { Reading::Unreadable(Problem::at("HEAD", error)) })
-    }
-
-    fn compare(
-        &self,
-        query: &SourceQuery,
-        deployed: &Deployed,
-        base: Option<&Rendition>,
-        head: &Rendition,
-    ) -> BranchValues {
-        let base_values = base.map_or_else(|| query.live_values(), |base| base.values.clone());
-        BranchValues {
-            deployed: base_values.clone(),
-            base: base_values,
-            head: head.values.clone(),
-            checkout: deployed.checkout,
-            deployed_branch: deployed.branch.name(),
-            pinned: deployed.pinned.clone(),
-            new_replicas: head.replicas().filter(|new| base.and_then(Rendition::replicas) != Some(*new)),
-            new_pods: head.new_pods(base, query),
-            has_own_commits: deployed.base != self.head,
-            outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
-            other_changes: base.map_or_else(|| vec!["its whole manifest".into()], |base| base.other_changes(head)),
-            ..BranchValues::default()
-        }
-    }
-
-    async fn values(
-        &self,
-        query: &Arc<SourceQuery>,
-        deployed: &Deployed,
-        base: Option<&Rendition>,
-        head: &Rendition,
-    ) -> CommandResult<Result<BranchValues, Problem>> {
-        let mut values = self.compare(query, deployed, base, head);
-        if let Some(base) = base
-            && deployed.has_advanced()
-            && let Err(problem) = self.read_deployed(query, deployed, base, &mut values).await?
-        {
-            return Ok(Err(problem));
-        }
-        if let Some(upstream) = &deployed.upstream
-            && deployed.checkout.has_newer_upstream()
-        {
-            // A commit that does not render has none of the values.
-            let values_at = async |commit: &str| {
-                let rendition = self.render(commit, query, Some(base.unwrap_or(head))).await?;
-                CommandResult::Ok(rendition.map(|rendition| rendition.values).unwrap_or_default())
-            };
-            let fork = self.git.fork_point(upstream, &self.head).await?;
-            let at_fork = values_at(fork.as_ref().unwrap_or(&self.head)).await?;
-            values.upstream =
-                Some(UpstreamValues { name: upstream.name(), at_fork, tip: values_at(&upstream.commit).await? });
-        }
-        Ok(Ok(values))
-    }
-
-    /// Adds what the deployed branch has by now, and what a merge makes of that.
-    async fn read_deployed(
-        &self,
-        query: &Arc<SourceQuery>,
-        deployed: &Deployed,
-        base: &Rendition,
-        values: &mut BranchValues,
-    ) -> CommandResult<Result<(), Problem>> {
-        values.deployed = match self.render(&deployed.branch.commit, query, Some(base)).await? {
-            Ok(tip) => tip.values,
-            Err(error) => return Ok(Err(Problem::at(&deployed.branch.name(), &error))),
-        };
-        // A forge does not merge a conflict.
-        let Some(merge) = &deployed.merge else { return Ok(Ok(())) };
-        Ok(match self.render(&merge.tree, query, Some(base)).await? {
-            Ok(merged) => {
-                values.merged = Some(merged.values);
-                Ok(())
-            }
-            Err(error) => Err(Problem::at("the merge", &error)),
-        })
     }
 
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
@@ -427,71 +325,9 @@ impl BranchReader {
         live: LiveSource,
     ) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
         let query = SourceQuery { workload: workload.clone(), live, options: self.options.clone() };
-        self.with(&self.head, move |head| Ok(Arc::new(SourceQuery { options: head.named_options(&query)?, ..query })))
-            .await
-    }
-
-    async fn deployed(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Arc<Deployed>, Problem>> {
-        let query = query.clone();
-        let synced = self.with(&self.head, move |head| head.synced(&query)).await?;
-        self.deployed_for(synced).await
-    }
-
-    /// The remote's default branch.
-    pub(super) async fn default_deployed(&self) -> CommandResult<Option<Arc<Deployed>>> {
-        Ok(self.deployed_for(Synced::default()).await?.ok())
-    }
-
-    async fn deployed_for(&self, synced: Synced) -> CommandResult<FoundDeployed> {
-        let known = self.deployed.lock().unwrap_or_else(PoisonError::into_inner).get(&synced).cloned();
-        if let Some(known) = known {
-            return Ok(known);
-        }
-        let found = Deployed::find(&self.git, &self.head, &synced).await?.map(Arc::new);
-        self.deployed.lock().unwrap_or_else(PoisonError::into_inner).insert(synced, found.clone());
-        Ok(found)
-    }
-
-    async fn footprint(&self, commit: &str, query: &Arc<SourceQuery>) -> CommandResult<Footprint> {
-        let query = query.clone();
-        self.with(commit, move |committed| committed.footprint(&query)).await
-    }
-
-    async fn render(
-        &self,
-        commit: &str,
-        query: &Arc<SourceQuery>,
-        earlier: Option<&Rendition>,
-    ) -> CommandResult<Result<Rendition, PlacementError>> {
-        let query = query.clone();
-        let earlier = earlier.cloned();
-        self.with(commit, move |committed| committed.read(&query, earlier.as_ref())).await
-    }
-
-    /// Runs blocking work on the files of a commit or tree.
-    async fn with<T: Send + 'static>(
-        &self,
-        commit: &str,
-        work: impl FnOnce(&Committed) -> T + Send + 'static,
-    ) -> CommandResult<T> {
-        let committed = self.index(commit).await?;
-        let work = move || work(&committed.lock().unwrap_or_else(PoisonError::into_inner));
-        blocking(&self.tools, &self.signals, work).await
-    }
-
-    async fn index(&self, commit: &str) -> CommandResult<Arc<Mutex<Committed>>> {
-        let known = self.commits.lock().unwrap_or_else(PoisonError::into_inner).get(commit).cloned();
-        if let Some(known) = known {
-            return Ok(known);
-        }
-        let tree = self.git.tree(commit).await?;
-        let root = self.git.root.clone();
-        let remotes = self.remotes.clone();
-        let renderer = Renderer::new(self.tools.clone())?;
-        let build = move || Files::of_tree(&root, tree).map(|files| Committed::new(files, renderer, &remotes));
-        let built = blocking(&self.tools, &self.signals, build).await?;
-        let committed = Arc::new(Mutex::new(built.map_err(|error| CommandError::refused(error.to_string()))?));
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner).insert(commit.to_owned(), committed.clone());
-        Ok(committed)
+        self.with_commit(&self.head, move |head| {
+            Ok(Arc::new(SourceQuery { options: head.named_options(&query)?, ..query }))
+        })
+        .await
     }
 }

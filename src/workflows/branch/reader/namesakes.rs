@@ -102,13 +102,13 @@ impl BranchReader {
 
     async fn defining_files(&self, workload: &WorkloadRef) -> CommandResult<Option<BTreeSet<String>>> {
         let Ok(query) = self.query(workload).await? else { return Ok(None) };
-        self.with(&self.head, move |head| head.defining_files(&query)).await
+        self.with_commit(&self.head, move |head| head.defining_files(&query)).await
     }
 
     /// Whether a chart in the repository has the name of the one that has installed the workload.
     pub(crate) async fn has_chart_of(&self, workload: &WorkloadRef) -> CommandResult<bool> {
         let Ok(query) = Box::pin(self.query(workload)).await? else { return Ok(false) };
-        self.with(&self.head, move |head| head.has_chart_of(&query)).await
+        self.with_commit(&self.head, move |head| head.has_chart_of(&query)).await
     }
 
     /// Those in the namespaces that the user may read.
@@ -139,7 +139,7 @@ impl BranchReader {
         }
 
         let Ok(query) = Box::pin(self.query(workload)).await? else { return Ok(false) };
-        let is_by_name = self.with(&self.head, move |head| head.matches_only_by_name(&query)).await?;
+        let is_by_name = self.with_commit(&self.head, move |head| head.matches_only_by_name(&query)).await?;
         self.namesakes.lock().await.is_matched_by_name.insert(workload.clone(), is_by_name);
         Ok(is_by_name)
     }

@@ -98,7 +98,7 @@ impl BranchReader {
         let base = self.index(&deployed.base).await?;
         let query = query.clone();
         let deployed = deployed.clone();
-        self.with(&self.head, move |head| {
+        self.with_commit(&self.head, move |head| {
             let base = &base.lock().unwrap_or_else(PoisonError::into_inner);
             Comparison {
                 base,
@@ -148,7 +148,7 @@ impl BranchReader {
                 }
             }
         }
-        let mut source = self.source(query, values, deployed.clone(), base.as_ref(), head).await?;
+        let mut source = self.branch_source(query, values, deployed.clone(), base.as_ref(), head).await?;
         source.files.insert(owner.source.clone());
         source.rendered_files.insert(owner.source.clone());
         Ok(Some(Reading::Read(source)))
@@ -211,6 +211,6 @@ impl BranchReader {
         let query = query.clone();
         let owner = owner.clone();
         let earlier = earlier.cloned();
-        self.with(commit, move |committed| committed.read_as(&query, &owner, earlier.as_ref())).await
+        self.with_commit(commit, move |committed| committed.read_as(&query, &owner, earlier.as_ref())).await
     }
 }

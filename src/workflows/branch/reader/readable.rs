@@ -1,5 +1,6 @@
 //! Whether the gate could still read a branch after an edit. One workload that it cannot read blocks the merge of all.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::BranchReader;
@@ -10,6 +11,9 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
 use crate::workflows::branch::deployed::Deployed;
 use crate::workflows::live_source::workloads_in;
+
+/// The workloads of each namespace.
+pub(super) type Neighbors = tokio::sync::Mutex<BTreeMap<String, Vec<Arc<SourceQuery>>>>;
 
 impl BranchReader {
     /// Why the workload, or another one of its release, would be unreadable.
@@ -24,8 +28,10 @@ impl BranchReader {
             other.live.owner() == own.live.owner() && other.live.release_name() == own.live.release_name()
         });
 
-        self.with(&self.head, move |head| queries.iter().find_map(|query| head.check_readable(query, &edits).err()))
-            .await
+        self.with_commit(&self.head, move |head| {
+            queries.iter().find_map(|query| head.check_readable(query, &edits).err())
+        })
+        .await
     }
 
     /// Whether the workload is unreadable only because its deployed branch is unknown, and the branch changes none of its
