@@ -259,18 +259,20 @@ impl Session {
     }
 
     /// Appends an entry that needs no lease. `build_entry` is called again after each conflict, and returns `None` to
-    /// write nothing.
-    pub(crate) async fn append_entry(
+    /// write nothing. The result is what was written.
+    pub(crate) async fn append_entry<T: Clone + Into<Entry>>(
         &self,
         workload: &WorkloadView,
-        mut build_entry: impl FnMut(&Record) -> CommandResult<Option<Entry>>,
-    ) -> CommandResult<()> {
+        mut build_entry: impl FnMut(&Record) -> CommandResult<Option<T>>,
+    ) -> CommandResult<Option<T>> {
         for _ in 0..MAX_WRITE_ATTEMPTS {
             let mut journal = self.journal(workload).await?;
-            let Some(entry) = build_entry(&journal.record)? else { return Ok(()) };
-            if journal.append(&self.store, vec![entry], self.clock.now(), |_| {}).await? == AppendResult::Done {
+            let Some(entry) = build_entry(&journal.record)? else { return Ok(None) };
+            if journal.append(&self.store, vec![entry.clone().into()], self.clock.now(), |_| {}).await?
+                == AppendResult::Done
+            {
                 warn(journal.take_redaction_warning().as_slice());
-                return Ok(());
+                return Ok(Some(entry));
             }
         }
         let message = format!("the record of {} keeps changing; try again", workload.reference);
