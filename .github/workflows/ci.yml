@@ -57,7 +57,7 @@ jobs:
       run: |
         # The comparison of connections mounts a service account in a user namespace.
         sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-        cargo nextest run --locked --lib --test it --run-ignored only --no-tests fail -E 'test(/^(repository|kubeconfigs|binary::(ci_example|commit_habits|environments|manual))::/)'
+        cargo nextest run --locked --profile kubectl --run-ignored only --no-tests fail
     - name: Load the test images
       run: |
         for tag in 1 2; do
