@@ -21,6 +21,7 @@ jobs:
     - uses: actions/checkout@v5
     # Pinned, because each release adds pedantic lints.
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - uses: Swatinem/rust-cache@v2
     - run: cargo fmt --all --check
     - run: cargo clippy --locked --workspace --all-targets -- -D warnings
     - run: cargo doc --locked --no-deps
@@ -36,13 +37,16 @@ jobs:
     - run: |
         version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
         rustup toolchain install "$version" --profile minimal
-        cargo "+$version" build --locked
+        rustup default "$version"
+    - uses: Swatinem/rust-cache@v2
+    - run: cargo build --locked
 
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
     - uses: actions/checkout@v5
+    - uses: Swatinem/rust-cache@v2
     - run: cargo test --locked
       env: {KAPR_TEST_FULL: 1, PROPTEST_CASES: 256}
     - run: .ci/slow
@@ -91,6 +95,9 @@ jobs:
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
     - run: rustup target add ${{ matrix.target }}
+    - uses: Swatinem/rust-cache@v2
+      with:
+        key: ${{ matrix.target }}
     - run: cargo build --locked --target ${{ matrix.target }}
     - run: cargo run --locked --target ${{ matrix.target }} -- demo
       timeout-minutes: 5

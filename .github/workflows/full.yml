@@ -17,6 +17,9 @@ jobs:
     - uses: actions/checkout@v5
     # Pinned, because each release adds pedantic lints.
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup override set 1.95
+    - uses: Swatinem/rust-cache@v2
+      # Otherwise the action removes the programs in ~/.cargo/bin, which a self-hosted runner still needs.
+      with: {cache-bin: false}
     - uses: taiki-e/install-action@v2
       with: {tool: "cargo-nextest,cargo-deny"}
     - uses: mamba-org/setup-micromamba@v2

@@ -53,6 +53,7 @@ jobs:
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
     - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update --target ${{ matrix.target }}
+    # No cache: a tag cannot read that of an earlier tag, and a published binary is built from its sources alone.
     - run: cargo build --profile dist --locked --target ${{ matrix.target }}
       env:
         KAPR_RELEASE_IMAGE: ${{ needs.version.outputs.image }}
