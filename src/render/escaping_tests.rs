@@ -14,6 +14,7 @@ use super::status::{history, list, workload};
 use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::text;
 use super::{Streams, plan, reporter};
+use crate::core::analysis::caveat::Remark;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::preflight::DryRunResult;
@@ -181,7 +182,7 @@ fn poison_event(event: &mut Event, payload: &str) {
         Event::AnalysisStarted { evaluators, .. } => evaluators.iter_mut().for_each(|name| *name = payload.into()),
         Event::Measured { measurement, .. } => {
             (measurement.evaluator, measurement.query) = (payload.into(), payload.into());
-            measurement.remarks.push(payload.into());
+            measurement.remarks.push(Remark::Other(payload.into()));
             for pod in &mut measurement.pods {
                 (pod.sample.name, pod.sample.container) = (payload.into(), payload.into());
             }

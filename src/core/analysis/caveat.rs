@@ -1,10 +1,10 @@
 //! What qualifies a check: why a part of it was impossible, and remarks on a pass.
 //!
-//! Records and JSON have them as sentences. Only the `From<&str>` conversions here read those.
+//! The sentences here are only printed. `record::stored_text` has those of records and JSON.
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::core::analysis::series::metric_names::OOM_EVENTS;
 
@@ -12,8 +12,7 @@ use crate::core::analysis::series::metric_names::OOM_EVENTS;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct GapSubject(Vec<String>);
 
-const SUBJECT_SEPARATOR: &str = " or ";
-
+/// Records identify the part by this name, so it must not change.
 pub(crate) const CPU_CONTENTION: &str = "CPU contention";
 pub(crate) const MEMORY_CONTENTION: &str = "memory contention";
 
@@ -37,13 +36,7 @@ impl GapSubject {
 
 impl fmt::Display for GapSubject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join(SUBJECT_SEPARATOR))
-    }
-}
-
-impl From<&str> for GapSubject {
-    fn from(text: &str) -> Self {
-        Self(text.split(SUBJECT_SEPARATOR).filter(|part| !part.is_empty()).map(str::to_owned).collect())
+        f.write_str(&self.0.join(" or "))
     }
 }
 
@@ -69,18 +62,14 @@ pub enum GapReason {
     Other(String),
 }
 
-const NO_PROMETHEUS: &str = "no Prometheus is configured and ";
-const NO_SERIES: &str = "Prometheus has no ";
-const NO_SERIES_END: &str = " series for these pods";
-const NO_BUCKETS: &str = "the histogram is not published: Prometheus has no ";
-const NO_BUCKETS_END: &str = "_bucket series for these pods";
-
 impl fmt::Display for GapReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoPrometheus(reason) => return write!(f, "{NO_PROMETHEUS}{reason}"),
-            Self::NoSeries(metric) => return write!(f, "{NO_SERIES}{metric}{NO_SERIES_END}"),
-            Self::NoBuckets(histogram) => return write!(f, "{NO_BUCKETS}{histogram}{NO_BUCKETS_END}"),
+            Self::NoPrometheus(reason) => return write!(f, "no Prometheus is configured and {reason}"),
+            Self::NoSeries(metric) => return write!(f, "Prometheus has no {metric} series for these pods"),
+            Self::NoBuckets(histogram) => {
+return write!(f, "the histogram is not published: {}", Self::NoSeries(format!("{histogram}_bucket")));
+}
             Self::NoSeriesAtAll => "Prometheus has no series for these pods",
             Self::NoSeriesWithLabels => "Prometheus has no series for these pods with the labels of --prometheus-label",
             Self::NoRequestMetrics => {
@@ -96,31 +85,6 @@ impl fmt::Display for GapReason {
             Self::NoRoomForTrial => "no node has room for a trial pod",
             Self::Other(text) => text,
         })
-    }
-}
-
-impl From<&str> for GapReason {
-    fn from(text: &str) -> Self {
-        let fixed = [
-            Self::NoSeriesAtAll,
-            Self::NoSeriesWithLabels,
-            Self::NoRequestMetrics,
-            Self::NoPsi,
-            Self::AppliedToNoPod,
-            Self::QuietNodes,
-            Self::UnknownContention,
-            Self::NeedsMemoryShortage,
-            Self::NoNodeForTrial,
-            Self::NoRoomForTrial,
-        ];
-        let between = |start: &str, end: &str| Some(text.strip_prefix(start)?.strip_suffix(end)?.to_owned());
-        fixed
-            .into_iter()
-            .find(|reason| reason.to_string() == text)
-            .or_else(|| between(NO_PROMETHEUS, "").map(Self::NoPrometheus))
-            .or_else(|| between(NO_SERIES, NO_SERIES_END).map(Self::NoSeries))
-            .or_else(|| between(NO_BUCKETS, NO_BUCKETS_END).map(Self::NoBuckets))
-            .unwrap_or_else(|| Self::Other(text.to_owned()))
     }
 }
 
@@ -160,30 +124,6 @@ impl fmt::Display for Remark {
     }
 }
 
-impl From<&str> for Remark {
-    fn from(text: &str) -> Self {
-        let fixed = [Self::QuietNodes, Self::UnknownContention, Self::NoChildKillCounter, Self::KillsOnly];
-        fixed.into_iter().find(|remark| remark.to_string() == text).unwrap_or_else(|| Self::Other(text.to_owned()))
-    }
-}
-
-macro_rules! stored_as_text {
-    ($($type:ty),+) => {$(
-        impl Serialize for $type {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $type {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                Ok(String::deserialize(deserializer)?.as_str().into())
-            }
-        }
-    )+};
-}
-stored_as_text!(GapSubject, GapReason, Remark);
-
 /// The checks that depend on the workload and the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -218,33 +158,5 @@ impl fmt::Display for Gap {
             OptionalCheck::Metrics => write!(f, "cannot check metrics: {}", self.reason),
             OptionalCheck::Startup => write!(f, "cannot check startup: {}", self.reason),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rstest::rstest;
-
-    use super::*;
-
-    /// The texts are those that 0.4.0 has stored.
-    #[rstest]
-    #[case("Prometheus has no series for these pods", GapReason::NoSeriesAtAll)]
-    #[case("Prometheus has no up series for these pods", GapReason::NoSeries("up".into()))]
-    #[case("the histogram is not published: Prometheus has no h_bucket series for these pods", GapReason::NoBuckets("h".into()))]
-    #[case("no Prometheus is configured and none was found", GapReason::NoPrometheus("none was found".into()))]
-    #[case("no node has room for a trial pod", GapReason::NoRoomForTrial)]
-    #[case("an extra pod is not safe: no node is named", GapReason::Other("an extra pod is not safe: no node is named".into()))]
-    fn a_stored_reason_keeps_its_type_and_text(#[case] text: &str, #[case] reason: GapReason) {
-        assert_eq!(serde_json::from_value::<GapReason>(text.into()).unwrap(), reason);
-        assert_eq!(serde_json::to_value(reason).unwrap(), text);
-    }
-
-    #[rstest]
-    #[case("the nodes were quiet, so the CPU request was not tested under contention", Remark::QuietNodes)]
-    #[case("a server warns: the nodes were quiet", Remark::Other("a server warns: the nodes were quiet".into()))]
-    fn a_stored_remark_keeps_its_type_and_text(#[case] text: &str, #[case] remark: Remark) {
-        assert_eq!(serde_json::from_value::<Remark>(text.into()).unwrap(), remark);
-        assert_eq!(serde_json::to_value(remark).unwrap(), text);
     }
 }

@@ -10,3 +10,4 @@ pub mod persist;
 pub mod run;
 pub mod standing;
 pub mod startup;
+pub(crate) mod stored_text;

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::caveat::{Gap, OptionalCheck};
+use crate::core::analysis::caveat::{Gap, GapReason, Remark};
+use crate::core::analysis::series::metric_names::{CPU_WAITING, MEMORY_STALLED};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -32,16 +33,13 @@ const WORKLOADS: [(&str, usize, &str); 5] = [
 ];
 
 fn gaps() -> Vec<Gap> {
-    let gaps = [
-        ("CPU contention", "Prometheus has no container_pressure_cpu_waiting_seconds_total series for these pods"),
-        ("memory thrashing", "Prometheus has no container_pressure_memory_stalled_seconds_total series for these pods"),
-        (
-            "latency or errors",
-            "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd, Spring Boot or http_request_duration_seconds",
-        ),
-    ];
-    gaps.map(|(subject, reason)| Gap { check: OptionalCheck::Metrics, subject: subject.into(), reason: reason.into() })
-        .into()
+    let mut requests = Gap::of_metrics("latency", GapReason::NoRequestMetrics);
+    requests.subject.push("errors");
+    vec![
+        Gap::of_metrics("CPU contention", GapReason::NoSeries(CPU_WAITING.to_owned())),
+        Gap::of_metrics("memory thrashing", GapReason::NoSeries(MEMORY_STALLED.to_owned())),
+        requests,
+    ]
 }
 
 fn item((name, pods, changes): (&str, usize, &str), outcome: &Outcome) -> FleetItem {
@@ -68,7 +66,7 @@ fn item((name, pods, changes): (&str, usize, &str), outcome: &Outcome) -> FleetI
     };
     let (passed, startup) = (CheckResult::Passed, if startup { CheckResult::Passed } else { CheckResult::NotChecked });
     let checks = Checks { resize_applied: passed, readiness: passed, metrics: passed, startup };
-    let remarks = vec!["without PSI, it is unknown whether the CPU request was tested under contention".into()];
+    let remarks = vec![Remark::UnknownContention];
     let checks = (*outcome != Outcome::Planned)
         .then(|| Box::new((checks, CheckScope { evaluators, not_checked: gaps(), remarks })));
     let next = Some(command("commit", &workload));

@@ -143,7 +143,7 @@ fn abridged(mut lines: Vec<String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::analysis::caveat::{Gap, OptionalCheck};
+    use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
     use crate::core::model::workload::{WorkloadKind, WorkloadRef};
     use crate::core::record::evidence::scope::PlannedChecks;
     use crate::core::rollout::fleet::WorkloadOutcome;
@@ -151,7 +151,7 @@ mod tests {
     fn item(index: usize, outcome: Outcome, reason: &str) -> FleetItem {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("web-{index}") };
-        let gap = Gap::whole(OptionalCheck::Startup, "no node has room for a trial pod".into());
+        let gap = Gap::whole(OptionalCheck::Startup, GapReason::NoRoomForTrial);
         let member = FleetMember {
             pods: 2,
             is_judged_by_metrics: true,

@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::analysis::auto::{Availability, Selection, candidates, select};
+use crate::core::analysis::caveat::GapReason;
 use crate::core::analysis::verdict::Verdict;
 use crate::core::model::resources::ResourceKey::{self, LimitsCpu, LimitsMemory, RequestsCpu};
 
@@ -12,7 +13,8 @@ fn selection(analyze: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result
     let policy = policy(&analyze.split(',').collect::<Vec<_>>());
     let results = candidates(&policy, &lowered.iter().copied().collect()).into_iter().map(|candidate| {
         let is_missing = missing.contains(&&*candidate.spec.name);
-        (candidate, if is_missing { Availability::Unavailable("no series".into()) } else { Availability::Available })
+        let reason = GapReason::Other("no series".into());
+        (candidate, if is_missing { Availability::Unavailable(reason) } else { Availability::Available })
     });
     let selection = select(&policy, results.collect());
     selection.refusal().map_or(Ok(selection), Err)

@@ -164,9 +164,9 @@ mod tests {
 
     #[test]
     fn a_pass_keeps_everything_that_qualifies_it() {
-        let step = step(memory_headroom::NAME, vec!["first".into(), "second".into()]);
+        let step = step(memory_headroom::NAME, vec![Remark::Other("first".into()), Remark::Other("second".into())]);
         let scope = CheckScope::of(&testing::run_started(), &[step], &[]);
-        assert_eq!(scope.remarks, [Remark::KillsOnly, "first".into(), "second".into()]);
+        assert_eq!(scope.remarks, [Remark::KillsOnly, Remark::Other("first".into()), Remark::Other("second".into())]);
     }
 
     #[test]
