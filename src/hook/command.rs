@@ -14,7 +14,7 @@ use super::group::ProcessGroup;
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
 use crate::core::eviction::respond::task::HookOutcome;
-use crate::core::eviction::responder_failure::failure_report;
+use crate::core::record::stored_text::responders::failure_report;
 use crate::program;
 
 /// `EX_TEMPFAIL` from sysexits.h.

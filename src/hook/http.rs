@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
 use crate::core::eviction::respond::task::HookOutcome;
-use crate::core::eviction::responder_failure::failure_report;
+use crate::core::record::stored_text::responders::failure_report;
 use crate::http_client;
 
 #[derive(Debug, thiserror::Error)]

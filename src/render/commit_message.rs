@@ -18,6 +18,7 @@ use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{RunStarted, RunSummary};
+use crate::core::record::stored_text::commits::{NOT_VALIDATED, NOT_VERIFIED, NOTE};
 use crate::core::review::history::{run_marker, undo_marker};
 use crate::core::rollout::fleet::RequestsDelta;
 
@@ -26,33 +27,6 @@ const COLUMNS: usize = 72;
 
 /// The most comment lines of a recommendation that a message repeats.
 const MAX_REASONS: usize = 24;
-
-/// The line after the reasons of a proposal.
-const NOT_VALIDATED: &str = "No canary has validated these values yet.";
-
-/// Precedes the reason why an edit is doubted.
-const NOT_VERIFIED: &str = "The edit was not verified:";
-
-/// Follows the name of a workload in a reason.
-pub(super) const SHARES_RESOURCES: &str = "shares these resources";
-
-/// The reasons in the message of a proposal, each as one line again.
-pub(crate) fn reasons_in(message: &str) -> Vec<String> {
-    let Some((body, _)) = message.split_once(NOT_VALIDATED) else { return Vec::new() };
-    body.split("\n- ").skip(1).map(|reason| reason.trim_end().replace('\n', " ")).collect()
-}
-
-/// Why the edit of a commit was not verified, as one line again.
-pub(crate) fn doubt_in(message: &str) -> Option<String> {
-    let (_, rest) = message.split_once(&format!("\n{NOT_VERIFIED}"))?;
-    let lines = rest.trim_start().lines().take_while(|line| !line.is_empty() && !line.starts_with("Note: "));
-    Some(lines.collect::<Vec<_>>().join(" "))
-}
-
-/// The reason that names another workload which gets the values of a proposal.
-pub(crate) fn sharing_reason(other: &WorkloadRef) -> String {
-    format!("{other} {SHARES_RESOURCES}")
-}
 
 /// Says that a merge does not deploy the edit of an Application's own file.
 pub(crate) fn unsynced_text(file: &str) -> String {
@@ -116,9 +90,9 @@ impl EditSummary {
         if let Some(resource) = &self.custom_resource {
             lines.push(format!("It is in {resource}, and the operator's reaction was not tested."));
         }
-        lines.extend(followers_text(&self.followers).map(|text| format!("Note: {text}.")));
-        lines.extend(self.unsynced.iter().map(|file| format!("Note: {}.", unsynced_text(file))));
-        lines.extend(self.unread.iter().map(|reason| format!("Note: {reason}.")));
+        lines.extend(followers_text(&self.followers).map(|text| format!("{NOTE}{text}.")));
+        lines.extend(self.unsynced.iter().map(|file| format!("{NOTE}{}.", unsynced_text(file))));
+        lines.extend(self.unread.iter().map(|reason| format!("{NOTE}{reason}.")));
         if !self.shared_with.is_empty() {
             lines.extend([String::new(), "This also changes:".to_owned()]);
             lines.extend(self.shared_with.iter().map(|other| format!("- {other}")));
@@ -252,6 +226,7 @@ impl CommitEvidence {
 mod tests {
     use super::*;
     use crate::core::record::run::outcome::RunOutcome;
+    use crate::core::record::stored_text::commits::doubt_in;
     use crate::render::record_fixtures::{self, RecordBuilder};
 
     const REVISION_DIGIT: char = '3';

@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use super::commit_message::SHARES_RESOURCES;
 use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::base::name_list::name_list;
@@ -13,6 +12,7 @@ use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::RunSummary;
+use crate::core::record::stored_text::commits::{is_sharing_reason, sharing_reason};
 use crate::core::review::{Decision, MAX_FIELDS, Review};
 
 const COLUMNS: &[Column] = &[
@@ -109,12 +109,12 @@ impl BranchReview {
 
     /// The reason for a value that no proposal explains.
     pub(super) fn default_reason(&self, object: &ChangedObject) -> String {
-        let named = format!("{} {SHARES_RESOURCES}", object.label());
+        let named = sharing_reason(object.label());
         let mut neighbors = self.reasons.iter().filter(|(other, _)| other.namespace == object.namespace);
         if let Some((other, _)) = neighbors.find(|(_, reasons)| reasons.contains(&named)) {
             return format!("shares its resources with {}", other.label());
         }
-        let shares = self.reasons_for(object).iter().any(|reason| reason.ends_with(SHARES_RESOURCES));
+        let shares = self.reasons_for(object).iter().any(|reason| is_sharing_reason(reason));
         if shares { "the highest amount for a shared key" } else { "set on the branch" }.to_owned()
     }
 

@@ -13,11 +13,12 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, re
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::Delivery;
 use crate::core::record::standing::{ProposalVerdict, Standing};
+use crate::core::record::stored_text::commits::sharing_reason;
 use crate::core::review::proposal::Proposal;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::InjectedChange;
-use crate::render::commit_message::{Review, sharing_reason};
+use crate::render::commit_message::Review;
 use crate::repository::git::Git;
 use crate::source::LoadedRecommendation;
 use crate::workflows::proposal::file_name;

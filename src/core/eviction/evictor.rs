@@ -12,6 +12,7 @@ use super::write::{EvictionAction, ResponderReport, Write};
 use crate::core::base::backoff::Backoff;
 use crate::core::base::time::after;
 use crate::core::model::pod::Target;
+use crate::core::record::stored_text::responders::{accepted_message, attempts, rejected_message, terminating_message};
 
 /// Maximum interval between heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
@@ -81,7 +82,7 @@ impl Evictor {
         }
         let heartbeat_due = entry.heartbeat_at.map(|last| after(last, HEARTBEAT_INTERVAL));
         if let Some(grace_period_end) = observation.pod.and_then(|pod| pod.deleting_at) {
-            let message = terminating_message(target, entry);
+            let message = terminating_message(&target.name, &entry.message);
             // Once the grace period has passed, the reported time no longer changes.
             let expected_at =
                 if grace_period_end > now { Some(grace_period_end) } else { entry.expected_at.or(Some(now)) };
@@ -123,9 +124,7 @@ impl Evictor {
             EvictResponse::Accepted => {
                 self.next_try = Some(after(observation.now, ACCEPTED_RETRY_DELAY));
                 self.was_accepted = true;
-                self.pending_message = Some(format!(
-                    "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
-                ));
+                self.pending_message = Some(accepted_message(pod));
             }
             // Not retried: the requester withdraws.
             EvictResponse::Denied { .. } => {}
@@ -135,18 +134,10 @@ impl Evictor {
                 let count = last_message.and_then(attempts).unwrap_or(0).saturating_add(1);
                 self.next_try =
                     Some(after(observation.now, self.retry_delay(count).max(retry_after.unwrap_or_default())));
-                self.pending_message = Some(format!(
-                    "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
-                ));
+                self.pending_message = Some(rejected_message(pod, count, message));
             }
         }
     }
-}
-
-/// Parses the attempt count from a status message: `… (attempts=3): …`.
-pub(super) fn attempts(message: &str) -> Option<u32> {
-    let (_, rest) = message.split_once("(attempts=")?;
-    rest.split(')').next()?.parse().ok()
 }
 
 /// The `Eviction` in which the evictor is active and has not completed, and the evictor's status entry.
@@ -157,13 +148,6 @@ fn active_entry<'a>(observation: &EvictionObservation<'a>) -> Option<(&'a Evicti
 
 fn reported_message<'a>(observation: &EvictionObservation<'a>) -> Option<&'a str> {
     active_entry(observation).map(|(_, entry)| &*entry.message)
-}
-
-/// The status message for a terminating pod. It names the eviction subresource only if the previous message says that
-/// the pod was deleted through it.
-fn terminating_message(target: &Target, entry: &ResponderView) -> String {
-    let via = if entry.message.contains("marked for deletion via") { " via the /eviction subresource" } else { "" };
-    format!("\"{}\" pod has been marked for deletion{via} and is being terminated gracefully", target.name)
 }
 
 fn final_message(target: &Target, pod: Option<&TargetPod>) -> String {

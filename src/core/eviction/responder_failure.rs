@@ -12,8 +12,7 @@ use super::event::PodEvent;
 use super::pod_state::PodState;
 use crate::core::eviction::objects::ResponderState;
 use crate::core::eviction::order::EVICTOR;
-
-const PREFIX: &str = "declined with ";
+use crate::core::record::stored_text::responders::is_failure_report;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct ResponderFailure {
@@ -23,16 +22,6 @@ pub struct ResponderFailure {
     /// No further pod of its workload is evicted.
     #[serde(skip)]
     pub stops_workload: bool,
-}
-
-pub(crate) fn failure_report(status: impl fmt::Display) -> String {
-    format!("{PREFIX}{status}")
-}
-
-pub(crate) fn is_failure_report(message: &str) -> bool {
-    let Some(status) = message.strip_prefix(PREFIX) else { return false };
-    let is_of_process = status.starts_with("exit ") || status.starts_with("signal: ");
-    is_of_process || status.bytes().take_while(u8::is_ascii_digit).count() == 3
 }
 
 impl ResponderFailure {
@@ -63,19 +52,5 @@ impl ResponderFailure {
 impl fmt::Display for ResponderFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} failed for {}: {}", self.responder, self.pod, self.message)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[rstest::rstest]
-    #[case("declined with exit status: 1: disk full", true)]
-    #[case("declined with exit code: 1", true)]
-    #[case("declined with signal: 11 (SIGSEGV)", true)]
-    #[case("declined with 500 Internal Server Error", true)]
-    #[case("declined with nothing to move", false)]
-    #[case("done", false)]
-    fn the_reports_of_released_responders_are_read(#[case] message: &str, #[case] expected: bool) {
-        assert_eq!(super::is_failure_report(message), expected);
     }
 }

@@ -6,12 +6,12 @@ use super::budget::BudgetView;
 use super::cache::EvictionObservation;
 use super::controller;
 use super::event::{Blocked, PodEvent};
-use super::evictor::attempts;
 use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
 use super::pod_state::PodState;
 use super::requester::{DesiredEviction, PodEviction};
 use crate::core::base::time::after;
+use crate::core::record::stored_text::responders::{attempts, rejection_in};
 
 /// Rejected eviction attempts, parsed from the evictor's status message.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,8 +64,7 @@ pub(crate) fn pod_event(
         attempts: rejected.count,
         since: rejected.since,
         next_try: after(rejected.changed_at, pod_eviction.retry_delay(rejected.count)),
-        // Strip the evictor's prefix, which ends in `(attempts=N): `.
-        message: rejected.message.split_once("): ").map_or(&*rejected.message, |(_, detail)| detail).to_owned(),
+        message: rejection_in(&rejected.message).to_owned(),
         budgets: budgets.to_vec(),
         by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
     });

@@ -1,11 +1,9 @@
 //! Warnings for a memory limit at or below one that was denied for an OOM kill. The denial itself blocks only its own
 //! revision.
 
-use crate::core::analysis::evaluators::memory_headroom;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::record::journal::{Denial, Record};
-use crate::core::record::run::cause::Cause;
-use crate::core::record::startup::StartupFailure;
+use crate::core::record::stored_text::causes::was_oom_killed;
 
 /// One warning per container, for the highest limit at which it was OOM-killed. A denial of `target` itself is skipped,
 /// because it is reported as an error.
@@ -30,22 +28,8 @@ pub(crate) fn highest_killed_limit<'a>(
     denials: impl Iterator<Item = &'a Denial>,
     container: &str,
 ) -> Option<(u64, u32)> {
-    let kills = denials.filter(|denial| was_oom_killed(denial, container));
+    let kills = denials.filter(|denial| was_oom_killed(&denial.cause, container));
     kills.filter_map(|denial| Some((denial.target.get(container)?.get(ResourceKey::LimitsMemory)?, denial.run))).max()
-}
-
-/// Records of 0.3.0 and earlier have only the messages, as those versions worded them.
-fn was_oom_killed(denial: &Denial, name: &str) -> bool {
-    if let Cause::Unhealthy { container, message, oom_killed, .. }
-    | Cause::StartupFailed(StartupFailure { container, message, oom_killed, .. }) = &denial.cause
-    {
-        container == name && (*oom_killed || message.contains("OOMKilled"))
-    } else if let Cause::Analysis { evaluator, message, oom_containers, .. } = &denial.cause {
-        let names_a_kill = message.contains(&format!("container {name}:")) && message.contains("kill");
-        oom_containers.contains(name) || (evaluator == memory_headroom::NAME && names_a_kill)
-    } else {
-        false
-    }
 }
 
 #[cfg(test)]
@@ -53,6 +37,9 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::analysis::evaluators::memory_headroom;
+    use crate::core::record::run::cause::Cause;
+    use crate::core::record::startup::StartupFailure;
     use crate::core::testing::containers;
 
     fn crashed(container: &str, message: &str) -> Cause {

@@ -16,6 +16,7 @@ use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::run::policy::Pause;
 use crate::core::record::standing::lowered;
+use crate::core::record::stored_text::commits::explanation_in;
 use crate::core::review::{Decision, MAX_FIELDS, Review};
 use crate::core::status::report::{Prices, RequestsChange};
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
@@ -314,10 +315,7 @@ impl Text {
         let slots = changed.chain(removed).map(|setting| setting.slot).collect::<Vec<_>>();
         for slot in &slots {
             let new = after.amount(slot);
-            let reason = reasons.iter().find_map(|line| {
-                let change = line.strip_prefix(&format!("{}: {} ", slot.container, slot.key))?;
-                Some(change.split_once(&format!("→ {}: ", slot.key.display(new?)))?.1)
-            });
+            let reason = reasons.iter().find_map(|line| explanation_in(line, slot, new?));
             let reason = reason.unwrap_or(&default_reason);
             self.add_value(
                 namespace,

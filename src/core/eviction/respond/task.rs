@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use crate::core::base::backoff::Backoff;
 use crate::core::base::time::{after, elapsed};
 use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
-use crate::core::eviction::responder_failure::is_failure_report;
 use crate::core::eviction::write::ResponderReport;
+use crate::core::record::stored_text::responders::is_failure_report;
 
 /// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);

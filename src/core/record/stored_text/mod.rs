@@ -2,4 +2,7 @@
 //!
 //! These sentences are formats, so they must not change. Elsewhere, code decides from the type of a message.
 
+pub(crate) mod causes;
 mod caveats;
+pub(crate) mod commits;
+pub(crate) mod responders;
