@@ -234,6 +234,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         analysis_check: Ok(None),
         resolved_analysis: None,
         notices: Vec::new(),
+        evaluator_notice: None,
         input_warnings: Vec::new(),
         chosen_startup: None,
         not_checked: Vec::new(),

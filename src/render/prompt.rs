@@ -21,6 +21,9 @@ pub(crate) struct Prompt {
 }
 
 impl Prompt {
+    /// The label of the duration. With an offer of `--verify`, each answer has its own instead.
+    pub(crate) const TIME: &str = "time";
+
     pub(crate) fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
@@ -60,7 +63,7 @@ impl Prompt {
 
     #[must_use]
     pub(crate) fn offering_verify(mut self, yes: String, verify: String) -> Self {
-        self.fields.retain(|(label, _)| *label != "time");
+        self.fields.retain(|(label, _)| *label != Self::TIME);
         Self { answers: Some([yes, verify]), ..self }
     }
 

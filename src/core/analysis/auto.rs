@@ -19,9 +19,6 @@ use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";
 
-/// The first word of the notice that names the evaluators.
-pub(crate) const SUMMARY_START: &str = "Analyzing";
-
 /// The `cpu-throttling` threshold that `auto` sets. A request that arrives in a throttled period waits for up to 100
 /// ms, so tail latency suffers long before the ratio reaches the default threshold of 0.25.
 pub(crate) const THROTTLING_THRESHOLD_PERCENT: u32 = 4;
@@ -226,7 +223,7 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         evaluators.push(EvaluatorSpec { name: restarts::NAME.to_owned(), threshold: None });
     }
     let summary = format!(
-        "{SUMMARY_START} {}{}{}",
+        "Analyzing {}{}{}",
         names.join(", "),
         advisory_note.unwrap_or_default(),
         source_note.unwrap_or_default()

@@ -155,12 +155,6 @@ impl PreflightReport {
         self.lacks_analysis(spec).then(|| SUGGESTION.to_owned())
     }
 
-    /// Those that `--verify` would settle.
-    pub(crate) fn warnings_about_checks(&self, spec: &RunSpec) -> Vec<String> {
-        let untested = self.safety.startup_warning.clone().filter(|_| spec.policy.verify_startup.is_none());
-        self.analysis_suggestion(spec).into_iter().chain(untested).collect()
-    }
-
     /// Whether `--verify` asks for a trial pod. The warning also covers a limit that is only below the one with which the
     /// pods started.
     pub(crate) fn needs_trial(&self, spec: &RunSpec) -> bool {

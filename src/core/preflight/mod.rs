@@ -30,8 +30,9 @@ mod selection;
 pub(crate) mod start_decision;
 pub mod startup;
 mod usage;
+pub(crate) mod warnings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -51,7 +52,6 @@ use super::analysis::measurement::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
 use super::model::recommendation::Recommendation;
 use super::model::recommendation::revision::Revision;
-use super::model::workload::operator_owner;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::usage::UsageHistory;
@@ -59,7 +59,7 @@ use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::record::journal::{Record, RunStarted, RunTask};
-use crate::core::record::persist::{self, Persist, TemplateResources};
+use crate::core::record::persist::{Persist, TemplateResources};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::StartupMode;
 
@@ -115,6 +115,8 @@ pub struct PreflightReport {
     pub not_checked: Vec<Gap>,
     /// What preflight chose on the user's behalf.
     pub notices: Vec<String>,
+    /// The index of the notice that names the evaluators.
+    pub evaluator_notice: Option<usize>,
     pub input_warnings: Vec<String>,
 }
 
@@ -304,41 +306,6 @@ impl PreflightReport {
         self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
     }
 
-    /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
-    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<String> {
-        let (workload, target, mode) = (&self.workload, spec.recommendation.containers(), spec.policy.persist);
-        let is_new_run = self.starts_new_run(spec);
-        let mut notes = Vec::new();
-        if spec.policy.allow_preemption {
-            notes.extend(self.preemption().map(|victims| victims.message(&workload.reference)));
-        }
-        notes.extend(operator_owner::unknown_owner_warning(workload).filter(|_| is_new_run));
-        notes.extend(runtime::heap_warnings(&self.heap_checks));
-        notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
-        if is_new_run {
-            notes.extend(recommender::injected_warning(workload, target));
-            notes.extend(self.usage_warnings(spec));
-            notes.extend(oom_denials::warnings(&self.record, target));
-            notes.extend(self.safety.notes(spec));
-            notes.extend(self.analysis_suggestion(spec));
-            notes.extend(spec.policy.analysis.threshold_warnings());
-        }
-        notes.extend(self.next_pod.warning());
-        notes.extend(self.next_pod.not_checked.iter().cloned());
-        notes.extend(self.quota_surge_warnings());
-        notes.extend(self.surge_warning.clone());
-        if is_new_run {
-            notes.extend(persist::notes::notes(&self.record, workload, target, mode));
-            notes.extend(self.detected_autoscaler().and_then(|autoscaler| autoscaler.warning(workload, target, mode)));
-        }
-        notes
-    }
-
-    /// The autoscaler of the workload's nodes, or else of the cluster.
-    fn detected_autoscaler(&self) -> Option<NodeAutoscaler> {
-        self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler)
-    }
-
     /// A warning that other pods may take the capacity that a rollback needs.
     pub(crate) fn rollback_warning(&self) -> Option<String> {
         rollback_capacity_warning(&self.plan.pod_resizes(), self.can_preempt())
@@ -367,43 +334,6 @@ impl PreflightReport {
     /// Nodes that lack the capacity to resize all their pods.
     pub(crate) fn shortages(&self) -> Vec<Shortage> {
         unresolved_shortages(&self.plan.pod_resizes(), &self.nodes, self.can_preempt())
-    }
-
-    /// All warnings for the confirmation prompt. The most serious come last, above the question: what was not checked,
-    /// then what happens to the pods, then a lack of capacity, and then values that are below the usage.
-    pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
-        let mut warnings = spec.policy.steps.warnings(self.plan.eligible().count());
-        let about_usage = self.usage_warnings(spec);
-        let (of_usage, others): (Vec<_>, Vec<_>) =
-            self.side_effect_warnings(spec).into_iter().partition(|warning| about_usage.contains(warning));
-        warnings.extend(others);
-        warnings.extend(self.pod_warnings());
-        warnings.extend(self.shortages().iter().map(ToString::to_string));
-        warnings.extend(self.too_large_warning(spec));
-
-        let history_warnings = self.usage_history.iter().flat_map(|history| {
-            let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
-            warnings.map(|(_, message)| format!("container {}: {message}", history.container))
-        });
-        warnings.into_iter().chain(history_warnings).chain(of_usage).collect()
-    }
-
-    /// The side effects on pods, grouped by message.
-    fn pod_warnings(&self) -> Vec<String> {
-        let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
-        for pod in &self.plan.pods {
-            let Some(eligible) = pod.to_resize() else { continue };
-            let irreversible = pod.irreversible.iter().map(ToString::to_string);
-            let warnings = eligible.warnings.iter().map(ToString::to_string);
-            for message in eligible.restart_warning().into_iter().chain(irreversible).chain(warnings) {
-                pods_by_message.entry(message).or_default().push(&pod.name);
-            }
-        }
-        let warnings = pods_by_message.into_iter().map(|(message, pods)| match pods.as_slice() {
-            [pod] => format!("pod {pod}: {message}"),
-            pods => format!("{} pods: {message}", pods.len()),
-        });
-        warnings.collect()
     }
 
     /// An evicted pod is recreated from the template, so eviction only helps if the template has the values.

@@ -11,6 +11,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::preflight::hand_resize::HandResize;
 use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::preflight::startup::StartupWarning;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{Record, Rescue, Run};
@@ -27,7 +28,7 @@ pub struct SafetyChecks {
     /// Why the requested startup check cannot run.
     pub startup_refusal: Option<PreflightError>,
     /// A warning about untested startup, or about the downtime of `replace` mode.
-    pub startup_warning: Option<String>,
+    pub startup_warning: Option<StartupWarning>,
     /// Pods that have crashed while running with the recommended values.
     pub unhealthy: Vec<UnhealthyPod>,
     /// The containers that have recently restarted in any pod.
@@ -62,10 +63,9 @@ impl SafetyChecks {
         [adopt_error, self.startup_refusal.clone(), health_error].into_iter().flatten()
     }
 
-    pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {
+    pub(super) fn health_note(&self, spec: &RunSpec) -> Option<String> {
         let is_tolerated = spec.policy.allow_unhealthy || recheck::objecting(&self.unhealthy).is_empty();
-        let health_note = if is_tolerated { recheck::describe(&self.unhealthy) } else { None };
-        self.startup_warning.clone().into_iter().chain(health_note)
+        if is_tolerated { recheck::describe(&self.unhealthy) } else { None }
     }
 }
 
@@ -97,14 +97,14 @@ pub(crate) fn added_check(requested: &Policy, run: &Run) -> Option<&'static str>
 
 /// What to say about startup in place of `warning`, which assumes that no run has looked into it: nothing if the last
 /// run has this revision and a check, or that run's reason for having none.
-pub(crate) fn startup_note(record: &Record, revision: &Revision, warning: String) -> Option<String> {
+pub(crate) fn startup_note(record: &Record, revision: &Revision, warning: StartupWarning) -> Option<StartupWarning> {
     let stands = |run: &&Run| run.outcome().is_none_or(RunOutcome::is_validated) && !run.is_rolling_back();
     let Some(run) = record.run.as_ref().filter(|run| run.started.revision == *revision).filter(stands) else {
         return Some(warning);
     };
     let gap = run.started.not_checked.iter().find(|gap| gap.check == OptionalCheck::Startup);
     let has_check = run.startup == Some(StartupCheck::Passed) || (run.startup.is_some() && !run.is_ended());
-    gap.map(ToString::to_string).or((!has_check).then_some(warning))
+    gap.cloned().map(StartupWarning::Gap).or((!has_check).then_some(warning))
 }
 
 fn has_passed_startup(record: &Record, revision: &Revision) -> bool {

@@ -1,5 +1,8 @@
 //! Preflight rules of the startup check: when a mode is refused, and what the prompt says.
 
+use std::fmt;
+
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::core::analysis::caveat::{Gap, GapReason, GapSubject, OptionalCheck};
@@ -177,25 +180,61 @@ pub const fn description(mode: StartupMode) -> &'static str {
     }
 }
 
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StartupWarning {
+    NotTested,
+    /// Why the last run of these values had no check.
+    Gap(Gap),
+    EvictsDaemonSetPod,
+    EvictsOnlyReadyPod,
+}
+
+impl StartupWarning {
+    pub(crate) const fn lacks_check(&self) -> bool {
+        matches!(self, Self::NotTested | Self::Gap(_))
+    }
+}
+
+impl fmt::Display for StartupWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotTested => NOT_TESTED,
+            Self::Gap(gap) => return gap.fmt(f),
+            Self::EvictsDaemonSetPod => {
+                "evicting a DaemonSet pod means downtime on its node until the replacement is ready"
+            }
+            Self::EvictsOnlyReadyPod => "evicting the only ready pod means downtime until its replacement is ready",
+        })
+    }
+}
+
+impl Serialize for StartupWarning {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
 /// The warning for the prompt: downtime in `replace` mode, or untested startup if there is no check.
 pub fn warning(
     mode: Option<StartupMode>,
     workload: &WorkloadView,
     values: &ContainerResources,
     pods: &[PodView],
-) -> Option<String> {
+) -> Option<StartupWarning> {
     let pods = pods.iter().filter(|pod| workload.has_replica(pod));
     match mode {
         None => {
             let pod = pods.min_by_key(|pod| pod.created_at)?;
-            is_untested(values, &workload.template, &pod.desired_of(values.keys()), pod).then(|| NOT_TESTED.to_owned())
+            is_untested(values, &workload.template, &pod.desired_of(values.keys()), pod)
+                .then_some(StartupWarning::NotTested)
         }
         Some(StartupMode::Pod) => None,
         Some(StartupMode::Replace) if workload.reference.kind.runs_per_node() => {
-            Some("evicting a DaemonSet pod means downtime on its node until the replacement is ready".to_owned())
+            Some(StartupWarning::EvictsDaemonSetPod)
         }
-        Some(StartupMode::Replace) => (pods.filter(|pod| pod.is_ready()).count() <= 1)
-            .then(|| "evicting the only ready pod means downtime until its replacement is ready".to_owned()),
+        Some(StartupMode::Replace) => {
+            (pods.filter(|pod| pod.is_ready()).count() <= 1).then_some(StartupWarning::EvictsOnlyReadyPod)
+        }
     }
 }
 
@@ -322,6 +361,17 @@ mod tests {
         let mut pod = pod(&[("app", live)]);
         pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
         let message = warning(None, &workload(template), &containers(&[("app", "limits.memory=64Mi")]), &[pod]);
-        assert_eq!(message.is_some(), warns);
+        assert_eq!(message, warns.then_some(StartupWarning::NotTested));
+    }
+
+    #[rstest]
+    #[case(WorkloadKind::DaemonSet, StartupWarning::EvictsDaemonSetPod)]
+    #[case(WorkloadKind::Deployment, StartupWarning::EvictsOnlyReadyPod)]
+    fn replacing_a_single_pod_warns_of_downtime(#[case] kind: WorkloadKind, #[case] want: StartupWarning) {
+        let mut workload = workload("");
+        workload.reference.kind = kind;
+        let values = containers(&[("app", "limits.memory=64Mi")]);
+
+        assert_eq!(warning(Some(StartupMode::Replace), &workload, &values, &[pod(&[("app", "")])]), Some(want));
     }
 }

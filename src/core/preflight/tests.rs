@@ -5,6 +5,8 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::ResourceKey;
+use crate::core::preflight::startup::StartupWarning;
+use crate::core::preflight::warnings::WarningKind;
 use crate::core::record::journal::Denial;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::policy::OnInfeasible;
@@ -112,6 +114,20 @@ fn a_denied_revision_is_refused() {
     assert_eq!(preflight.errors(&spec), [PreflightError::Denied { workload, revision, denial: Box::new(denial) }]);
 }
 
+#[rstest]
+#[case(StartupWarning::NotTested, false)]
+#[case(StartupWarning::EvictsOnlyReadyPod, true)]
+fn verify_settles_a_missing_check_but_no_downtime(#[case] startup: StartupWarning, #[case] stays: bool) {
+    let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=40m", "requests.cpu=20m", |_| {});
+    let text = startup.to_string();
+    preflight.safety.startup_warning = Some(startup);
+
+    let mut warnings = preflight.prompt_warnings(&spec);
+    warnings.remove(WarningKind::MissingCheck);
+
+    assert_eq!(warnings.into_texts().contains(&text), stays);
+}
+
 #[test]
 fn the_prompt_has_the_plans_warnings() {
     let (_, mut spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
@@ -130,7 +146,7 @@ fn the_prompt_has_the_plans_warnings() {
         "3 pods: HorizontalPodAutoscaler \"web\" targets 80% of requests.cpu: 16m per pod now, 32m after the resize; the same load scales to fewer pods",
         "3 pods: container app restarts because of its resizePolicy",
     ];
-    assert_eq!(preflight.prompt_warnings(&spec), want);
+    assert_eq!(preflight.prompt_warnings(&spec).into_texts(), want);
     assert_eq!(preflight.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(preflight.run_started_entry(&spec, None, "test").policy.steps.to_string(), "1,50");
 }

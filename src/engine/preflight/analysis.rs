@@ -168,6 +168,7 @@ impl PreflightRunner<'_> {
             }
             policy.evaluators = selection.evaluators;
             policy.chosen = selection.chosen;
+            report.evaluator_notice = Some(report.notices.len());
             report.notices.push(selection.summary);
             report.not_checked.extend(selection.not_checked);
         }

@@ -187,6 +187,7 @@ impl PreflightRunner<'_> {
             chosen_startup: None,
             not_checked: Vec::new(),
             notices: Vec::new(),
+            evaluator_notice: None,
             input_warnings: warnings,
         };
         self.check_plan(&mut preflight, spec, pods, depth).await?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
-use crate::core::analysis::auto;
 use crate::core::base::name_list::name_list;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::rollout::outcome::Outcome;
@@ -92,7 +91,7 @@ impl PlanTable<'_> {
             [grouped_by_text(notices), Vec::from_iter(caveats.single_replica_line()), grouped_by_text(gaps)].concat()
         } else {
             // The source of the metrics is no caveat, and is the same for all.
-            let source = notices.map(|(_, notice)| notice).filter(|notice| !notice.starts_with(auto::SUMMARY_START));
+            let source = planned().flat_map(|item| source_notices(&item.member));
             source.collect::<BTreeSet<_>>().into_iter().chain(caveats.brief(columns)).collect()
         };
         [reasons.collect(), caveats, warnings.collect()].into_iter().flat_map(abridged).collect()
@@ -131,6 +130,11 @@ impl PlanTable<'_> {
             .then(|| format!("  The rollout takes at least {}.", humantime::format_duration(self.min_duration)));
         std::iter::once(summary).chain(time).collect()
     }
+}
+
+fn source_notices(member: &FleetMember) -> impl Iterator<Item = String> {
+    let notices = member.notices.iter().enumerate();
+    notices.filter(|(index, _)| Some(*index) != member.evaluator_notice).map(|(_, notice)| notice.clone())
 }
 
 fn abridged(mut lines: Vec<String>) -> Vec<String> {

@@ -13,7 +13,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::model::workload::spans_namespaces;
-use crate::core::preflight::startup::NOT_TESTED;
+use crate::core::preflight::startup::StartupWarning;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::run::outcome::StopReason;
@@ -73,7 +73,7 @@ impl Summary {
             let _ = writeln!(text, "{}", text::wrap_hanging(&line, self.terminal_width));
         }
         items.retain(|item| keeps_values(&item.outcome) && !item.member.restores && item.outcome.checks.is_some());
-        let is_untested = |item: &&&FleetItem| item.member.startup_warning.as_deref() == Some(NOT_TESTED);
+        let is_untested = |item: &&&FleetItem| item.member.startup_warning == Some(StartupWarning::NotTested);
         let untested = fleet_warnings(items.iter().filter(is_untested).map(|item| &item.member));
         let scopes = || items.iter().filter_map(|item| Some(&item.outcome.checks.as_deref()?.1));
         let caveats = Caveats {

@@ -12,6 +12,7 @@ use crate::cli::ui::streams::inform;
 use crate::core::model::suggestion::command;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::description;
+use crate::core::preflight::warnings::WarningKind;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::journal::RunStarted;
 use crate::core::record::persist::Persist;
@@ -99,8 +100,7 @@ pub(crate) async fn preflight(
         }
         if !args.yes && can_prompt() {
             prompt = verify_offer::add_to(prompt, spec, &report);
-            let replaced = report.warnings_about_checks(spec);
-            warnings.retain(|warning| !replaced.contains(warning));
+            warnings.remove(WarningKind::MissingCheck);
         }
     }
 
@@ -115,7 +115,7 @@ pub(crate) async fn preflight(
         })),
         revision: spec.revision(),
     };
-    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
+    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings: warnings.into_texts() })))
 }
 
 /// What all pods of one `kapr job` index have in common; `None` outside of such a Job. The manifests of 0.2.0 set only
@@ -156,7 +156,7 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
         .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))
-        .fields("time", min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
+        .fields(Prompt::TIME, min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
 }
 
 /// Without work to do, the startup check does not run either.
@@ -167,5 +167,5 @@ fn warn_of_unchecked_startup(spec: &RunSpec, report: &PreflightReport, warn: War
             "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
         )]);
     }
-    warn(report.safety.startup_warning.clone().filter(|_| spec.policy.verify).as_slice());
+    warn(report.safety.startup_warning.as_ref().filter(|_| spec.policy.verify).map(ToString::to_string).as_slice());
 }

@@ -77,7 +77,7 @@ impl Adoptable {
         let mut warnings = standing
             .notes()
             .chain(validated.note.clone())
-            .chain(startup_warning)
+            .chain(startup_warning.as_ref().map(ToString::to_string))
             .chain(replacement_warning(&replaced))
             .chain(recheck::describe(&unhealthy))
             .collect::<Vec<_>>();

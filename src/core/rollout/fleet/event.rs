@@ -14,6 +14,7 @@ use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Purpose, Suggestion};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::startup::StartupWarning;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::{CheckScope, PlannedChecks};
@@ -62,6 +63,9 @@ pub(crate) struct FleetMember {
     /// What preflight chose, such as the evaluators.
     #[serde(skip)]
     pub notices: Vec<String>,
+    /// The index of the notice that names the evaluators.
+    #[serde(skip)]
+    pub evaluator_notice: Option<usize>,
     /// The warnings that the prompt for this workload alone would have.
     #[serde(skip)]
     pub notes: Vec<String>,
@@ -75,7 +79,7 @@ pub(crate) struct FleetMember {
     pub warning: Option<String>,
     /// A warning that startup at the new values is untested, or that `--verify-startup=replace` causes downtime.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub startup_warning: Option<String>,
+    pub startup_warning: Option<StartupWarning>,
     /// Its nodes have too little free capacity for the change.
     #[serde(skip)]
     pub lacks_capacity: bool,
@@ -119,6 +123,7 @@ impl FleetMember {
             min_duration: Duration::ZERO,
             prometheus: None,
             notices: Vec::new(),
+            evaluator_notice: None,
             notes: Vec::new(),
             requests_delta: RequestsDelta::default(),
             history: Vec::new(),
@@ -155,7 +160,7 @@ impl FleetMember {
         let shortage = preflight.shortages().first().map(ToString::to_string);
         let ((policy, not_checked), is_single) =
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
-        let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec)].concat();
+        let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec).into_texts()].concat();
         if preflight.is_urgent() {
             notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(str::to_owned));
         }
@@ -176,6 +181,7 @@ impl FleetMember {
             min_duration: preflight.plan.min_duration(&policy),
             prometheus: policy.analysis.needs_prometheus().then(|| policy.analysis.prometheus.to_string()),
             notices: preflight.notices.clone(),
+            evaluator_notice: preflight.evaluator_notice,
             notes,
             requests_delta,
             history: preflight.usage_history.clone(),

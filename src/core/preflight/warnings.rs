@@ -1,0 +1,127 @@
+//! The warnings of a plan and of its prompt, and their order.
+
+use std::collections::BTreeMap;
+
+use super::capacity::node_autoscaler::NodeAutoscaler;
+use super::{PreflightReport, RunSpec, oom_denials, recommender, runtime};
+use crate::core::model::workload::operator_owner::unknown_owner_warning;
+use crate::core::record::persist;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WarningKind {
+    /// A new value is too low for the usage.
+    Usage,
+    /// `--verify` would settle it.
+    MissingCheck,
+    Other,
+}
+
+#[derive(Debug)]
+struct Warning {
+    kind: WarningKind,
+    text: String,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Warnings(Vec<Warning>);
+
+impl Warnings {
+    fn add(&mut self, texts: impl IntoIterator<Item = String>) {
+        self.add_as(WarningKind::Other, texts);
+    }
+
+    fn add_as(&mut self, kind: WarningKind, texts: impl IntoIterator<Item = String>) {
+        self.0.extend(texts.into_iter().map(|text| Warning { kind, text }));
+    }
+
+    pub(crate) fn remove(&mut self, kind: WarningKind) {
+        self.0.retain(|warning| warning.kind != kind);
+    }
+
+    pub(crate) fn into_texts(self) -> Vec<String> {
+        self.0.into_iter().map(|warning| warning.text).collect()
+    }
+}
+
+impl PreflightReport {
+    /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
+    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<String> {
+        let mut warnings = Warnings::default();
+        self.add_side_effects(spec, &mut warnings);
+        warnings.into_texts()
+    }
+
+    /// All warnings for the confirmation prompt. The most serious come last, above the question: what was not checked,
+    /// then what happens to the pods, then a lack of capacity, and then values that are below the usage.
+    pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Warnings {
+        let mut warnings = Warnings::default();
+        warnings.add(spec.policy.steps.warnings(self.plan.eligible().count()));
+        self.add_side_effects(spec, &mut warnings);
+        warnings.add(self.pod_warnings());
+        warnings.add(self.shortages().iter().map(ToString::to_string));
+        warnings.add(self.too_large_warning(spec));
+        for history in &self.usage_history {
+            let findings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
+            warnings.add(findings.map(|(_, message)| format!("container {}: {message}", history.container)));
+        }
+
+        warnings.0.sort_by_key(|warning| warning.kind == WarningKind::Usage);
+        warnings
+    }
+
+    fn add_side_effects(&self, spec: &RunSpec, warnings: &mut Warnings) {
+        let (workload, target, mode) = (&self.workload, spec.recommendation.containers(), spec.policy.persist);
+        let is_new_run = self.starts_new_run(spec);
+        if spec.policy.allow_preemption {
+            warnings.add(self.preemption().map(|victims| victims.message(&workload.reference)));
+        }
+        warnings.add(unknown_owner_warning(workload).filter(|_| is_new_run));
+        warnings.add(runtime::heap_warnings(&self.heap_checks));
+        warnings.add(self.oversized_volumes.iter().map(ToString::to_string));
+
+        if is_new_run {
+            warnings.add(recommender::injected_warning(workload, target));
+            warnings.add_as(WarningKind::Usage, self.usage_warnings(spec));
+            warnings.add(oom_denials::warnings(&self.record, target));
+            if let Some(startup) = &self.safety.startup_warning {
+                let kind = if startup.lacks_check() { WarningKind::MissingCheck } else { WarningKind::Other };
+                warnings.add_as(kind, [startup.to_string()]);
+            }
+            warnings.add(self.safety.health_note(spec));
+            warnings.add_as(WarningKind::MissingCheck, self.analysis_suggestion(spec));
+            warnings.add(spec.policy.analysis.threshold_warnings());
+        }
+
+        warnings.add(self.next_pod.warning());
+        warnings.add(self.next_pod.not_checked.iter().cloned());
+        warnings.add(self.quota_surge_warnings());
+        warnings.add(self.surge_warning.clone());
+        if is_new_run {
+            warnings.add(persist::notes::notes(&self.record, workload, target, mode));
+            warnings.add(self.detected_autoscaler().and_then(|autoscaler| autoscaler.warning(workload, target, mode)));
+        }
+    }
+
+    /// The autoscaler of the workload's nodes, or else of the cluster.
+    pub(super) fn detected_autoscaler(&self) -> Option<NodeAutoscaler> {
+        self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler)
+    }
+
+    /// The side effects on pods, grouped by message.
+    fn pod_warnings(&self) -> Vec<String> {
+        let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
+        for pod in &self.plan.pods {
+            let Some(eligible) = pod.to_resize() else { continue };
+            let irreversible = pod.irreversible.iter().map(ToString::to_string);
+            let warnings = eligible.warnings.iter().map(ToString::to_string);
+            for message in eligible.restart_warning().into_iter().chain(irreversible).chain(warnings) {
+                pods_by_message.entry(message).or_default().push(&pod.name);
+            }
+        }
+        let warnings = pods_by_message.into_iter().map(|(message, pods)| match pods.as_slice() {
+            [pod] => format!("pod {pod}: {message}"),
+            pods => format!("{} pods: {message}", pods.len()),
+        });
+        warnings.collect()
+    }
+}
