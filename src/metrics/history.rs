@@ -49,7 +49,7 @@ pub(super) fn parse(reader: impl Read, names: &Naming) -> Result<Body, serde_jso
     let mut text = String::new();
     let length = reader.take(MAX_BYTES).read_to_string(&mut text).map_err(serde_json::Error::io)?;
     if length as u64 == MAX_BYTES {
-        return Err(serde_json::Error::custom(TOO_LARGE));
+        return Err(serde_json::Error::io(TOO_LARGE.into()));
     }
 
     let response = serde_json::from_str::<Response<'_>>(&text)?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -16,8 +16,8 @@ use crate::core::analysis::series::{HistorySeries, Labels, Point, QueryResult, S
 /// Limit on the series in one response. 5,000 pods with two containers and three metrics have 30,000.
 pub(super) const MAX_SERIES: usize = 400_000;
 
-/// The error text for a result beyond a limit, which the caller matches on.
-pub(super) const TOO_LARGE: &str = "too many series";
+/// The kind of the error for a result beyond a limit.
+pub(super) const TOO_LARGE: ErrorKind = ErrorKind::FileTooLarge;
 
 /// A parsed success or error response.
 #[derive(Debug, Default)]
@@ -41,22 +41,28 @@ pub(super) struct Body {
 /// Parses a complete response.
 pub(super) fn parse(reader: impl Read, names: &Naming) -> Result<Body, serde_json::Error> {
     let mut deserializer = serde_json::Deserializer::from_reader(reader);
-    let body = deserializer.deserialize_map(BodyVisitor(names))?;
+    let mut body = Body::default();
+    let parsed = deserializer.deserialize_map(BodyVisitor(&mut body, names));
+    if body.result.series.len() > MAX_SERIES {
+        return Err(serde_json::Error::io(TOO_LARGE.into()));
+    }
+
+    parsed?;
     deserializer.end()?;
     Ok(body)
 }
 
-struct BodyVisitor<'a>(&'a Naming);
+struct BodyVisitor<'a>(&'a mut Body, &'a Naming);
 
 impl<'de> Visitor<'de> for BodyVisitor<'_> {
-    type Value = Body;
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a Prometheus response")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Body, A::Error> {
-        let mut body = Body::default();
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let Self(body, names) = self;
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 "status" => body.status = into_text(map.next_value()?),
@@ -66,13 +72,13 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
                 "message" => body.message = into_text(map.next_value()?),
                 "warnings" => body.result.warnings = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "isPartial" => body.is_partial = map.next_value::<serde_json::Value>()? == true,
-                "data" => map.next_value_seed(DataVisitor(&mut body.result, self.0))?,
+                "data" => map.next_value_seed(DataVisitor(&mut body.result, names))?,
                 _ => {
                     map.next_value::<IgnoredAny>()?;
                 }
             }
         }
-        Ok(body)
+        Ok(())
     }
 }
 
@@ -155,7 +161,7 @@ impl<'de> Visitor<'de> for ResultVisitor<'_> {
                 }
             }
             if result.series.len() > MAX_SERIES {
-                return Err(A::Error::custom(TOO_LARGE));
+                return Err(A::Error::custom("too many series"));
             }
         }
         Ok(())

@@ -101,7 +101,7 @@ pub(super) async fn read_success(
         Err(error) if error.is_eof() || error.io_error_kind() == Some(io::ErrorKind::UnexpectedEof) => {
             Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned()))
         }
-        Err(error) if error.to_string().starts_with(parse::TOO_LARGE) => {
+        Err(error) if error.io_error_kind() == Some(parse::TOO_LARGE) => {
             Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
         }
         // Parsing failed at the first character.

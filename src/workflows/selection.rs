@@ -65,8 +65,7 @@ impl Unread {
     /// For an error that [`CommandError::is_forbidden`]. The server's message names the namespace, so equal causes would
     /// not share a line.
     pub(crate) fn add(&mut self, namespace: &str, error: &CommandError) {
-        let message = error.error.to_string();
-        let operation = message.split(':').next().unwrap_or_default();
+        let operation = error.forbidden_operation().unwrap_or_default();
         self.namespaces.entry(namespace.to_owned()).or_insert_with(|| format!("{operation}: no permission"));
     }
 }

@@ -47,14 +47,9 @@ impl<'a> Checked<'a> {
     /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
     fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
         let session = target.session;
-        let Adoptable { workload, warnings, .. } = &target.adoptable;
-        let name = workload.reference.to_string();
-        let is_elsewhere = workload.reference.namespace != session.connection.namespace;
-        let label = workload.reference.label(is_elsewhere || args.selection.shows_namespaces());
-        let warnings = warnings.iter().map(|warning| {
-            warning.strip_prefix(&name).map_or_else(|| format!("{label}: {warning}"), |rest| format!("{label}{rest}"))
-        });
-        session.warn(&warnings.collect::<Vec<_>>());
+        let Adoptable { workload, .. } = &target.adoptable;
+        let label = workload.reference.label(args.selection.all_namespaces);
+        session.warn(&target.adoptable.warnings(&label));
         session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
 
         if target.adoptable.is_already_adopted(args.verify_startup) {

@@ -148,8 +148,7 @@ impl Candidate {
         let is_main =
             self.instances(container).any(|(_, view)| view.role == ContainerRole::Regular && view.position == 0);
         match &owner.resource_source {
-            // A field such as `spec.resources` sets only the main container.
-            Some(source) if is_main || source.field.contains("containers") || source.field.contains(" and ") => {
+            Some(source) if is_main || source.sets_every_container() => {
                 format!("change {} of {}", source.field, source.object)
             }
             Some(source) => format!("change the resources of container {container} in {}", source.object),

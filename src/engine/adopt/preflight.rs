@@ -90,8 +90,8 @@ impl PreflightRunner<'_> {
                 let now = self.clock.now();
                 match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
-                        adoptable.warnings.extend(next_pod.not_checked);
-                        adoptable.warnings.extend(self.objection_to_undo(&workload, &change).await);
+                        adoptable.add_warnings(next_pod.not_checked);
+                        adoptable.add_warnings(self.objection_to_undo(&workload, &change).await);
                         self.check_template(adoptable, &pods, options).await
                     }
                     Err(error) => Err(PreflightFailure::Refused(error)),
@@ -131,12 +131,12 @@ impl PreflightRunner<'_> {
         }
         if options.verify_startup == Some(StartupMode::Pod) {
             let (doubt, standby) = self.trial_caveats(&adoptable.workload, pods).await?;
-            adoptable.warnings.extend(doubt.into_iter().chain(standby.as_ref().map(ToString::to_string)));
+            adoptable.add_warnings(doubt.into_iter().chain(standby.as_ref().map(ToString::to_string)));
             adoptable.startup_gap = standby;
         }
         let is_held = options.hold_timeout.is_some() && !adoptable.is_already_adopted(options.verify_startup);
         if is_held && adoptable.workload.managed_by.is_some() {
-            adoptable.warnings.extend(self.check_chart(reference).await?);
+            adoptable.add_warnings(self.check_chart(reference).await?);
         }
         Ok(adoptable)
     }

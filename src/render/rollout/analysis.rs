@@ -23,7 +23,7 @@ impl RunViewModel {
     pub(crate) fn start_analysis(&mut self) {
         self.analysis.retain(|row| row.judged.is_none());
         for row in &mut self.rows {
-            row.measurement_text.clear();
+            row.clear_measurement();
         }
     }
 
@@ -62,10 +62,9 @@ impl RunViewModel {
                 .as_ref()
                 .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
             // The row has space for one evaluator, and a failing one takes precedence.
-            let shows_this_evaluator = row.measurement_text.contains(&format!(" {name} "));
-            let is_marked =
-                [state_style::BAD, state_style::WARNING].iter().any(|mark| row.measurement_text.starts_with(mark));
-            if pod.fails == Fails::Yes || shows_this_evaluator || !is_marked {
+            let has_other_mark = row.marked_by.as_ref().is_some_and(|evaluator| *evaluator != name);
+            if pod.fails == Fails::Yes || !has_other_mark {
+                row.marked_by = (!marker.is_empty()).then(|| name.clone());
                 row.measurement_text = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }

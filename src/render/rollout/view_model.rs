@@ -104,9 +104,18 @@ pub(crate) struct Row {
     pub message: String,
     /// The pod's last measurement, as text.
     pub measurement_text: String,
+    /// The evaluator of that measurement, if it shows a failure or harm.
+    pub marked_by: Option<String>,
     /// When the state began.
     pub since: Timestamp,
     slot: usize,
+}
+
+impl Row {
+    pub(super) fn clear_measurement(&mut self) {
+        self.measurement_text.clear();
+        self.marked_by = None;
+    }
 }
 
 #[derive(Debug)]
@@ -265,6 +274,7 @@ impl RunViewModel {
                 restoring: pod.restoring,
                 message: String::new(),
                 measurement_text: String::new(),
+                marked_by: None,
                 since: at,
                 slot: index,
             };
@@ -283,7 +293,7 @@ impl RunViewModel {
         self.counts.add(pod.state);
         (row.state, row.restoring) = (pod.state, pod.restoring);
         if pod.restoring {
-            row.measurement_text.clear();
+            row.clear_measurement();
         }
         if old_priority != priority {
             self.ranked.remove(&(old_priority, row.slot, index));

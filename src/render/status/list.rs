@@ -11,7 +11,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{PodDisposition, Record, Run, Stage, outcome_name};
-use crate::core::record::lease::{LeaseHolder, format_holder};
+use crate::core::record::lease::{LeaseHolder, format_holder, operator_of};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::FollowUp;
@@ -122,7 +122,7 @@ pub(crate) fn holds(rows: &[StatusRow], flags: &ConnectionFlags, line_width: usi
     for (row, run) in unfinished {
         if run.is_adopting() && !matches!(row.final_check, Some(FinalCheck::WorkloadGone)) {
             let holder = match &row.holder {
-                LeaseHolder::Held { identity, .. } => holder_name(identity),
+                LeaseHolder::Held { identity, .. } => operator_of(identity).to_owned(),
                 LeaseHolder::Vacant | LeaseHolder::Unknown(_) => run.by.clone(),
             };
             groups.entry((row.context.as_deref(), holder)).or_default().push(row.workload.clone());
@@ -166,9 +166,9 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
     let workload = status.workload.to_string();
     let holder = match &status.holder {
         LeaseHolder::Vacant => dash(),
-        LeaseHolder::Held { identity, expired_age: None, .. } => holder_name(identity),
+        LeaseHolder::Held { identity, expired_age: None, .. } => operator_of(identity).to_owned(),
         // `?` marks an expired lease, whose holder may have died.
-        LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
+        LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", operator_of(identity)),
         LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
     };
     let Ok(Record { run: Some(run), .. }) = &status.record else {
@@ -236,12 +236,6 @@ pub(super) fn present_state(check: &FinalCheck, run: &Run) -> Option<&'static st
         Problem::ResizePending { .. } => "ResizePending",
         Problem::Held | Problem::HadValuesBefore { .. } | Problem::UpdateBringsValues => return None,
     })
-}
-
-/// The holder as `user@host`, without the process ID.
-fn holder_name(identity: &str) -> String {
-    let readable = format_holder(identity);
-    readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
 /// Pods that the record shows at the new values or being resized. After a rollback, only those that were not restored.

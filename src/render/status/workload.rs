@@ -144,7 +144,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
             page.messages("waiting", [format!("{age} {what}, {until}{left}")]);
         } else if !run.is_ended() && run.awaited_approval().is_none() {
             // No process is waiting, so show only what the run would wait for.
-            page.field("pending", &waits::waiting_for(waiting).replacen("for ", "", 1));
+            page.field("pending", &text::sanitize(&waiting.reason.to_string()));
         }
     }
     if is_paused_for_adoption(status, run) {

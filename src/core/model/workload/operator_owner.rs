@@ -45,6 +45,13 @@ pub struct ResourceSource {
     pub object: String,
 }
 
+impl ResourceSource {
+    /// A field such as `spec.resources` sets only the main container.
+    pub(crate) fn sets_every_container(&self) -> bool {
+        [TEMPLATE, IN_TEMPLATE, IN_NODE_SETS, IN_POD_TEMPLATE, ENTITY_OPERATOR].contains(&self.field.as_str())
+    }
+}
+
 /// Kinds whose controller sets pod resources.
 struct KnownOperator {
     project: &'static str,
@@ -58,6 +65,10 @@ struct KnownOperator {
 const KNATIVE: &str = "serving.knative.dev";
 const STRIMZI: &str = "kafka.strimzi.io";
 const TEMPLATE: &str = "spec.template.spec.containers[].resources";
+const IN_TEMPLATE: &str = "the containers' resources in spec.template";
+const IN_NODE_SETS: &str = "the containers' resources in spec.nodeSets[].podTemplate";
+const IN_POD_TEMPLATE: &str = "the containers' resources in spec.podTemplate";
+const ENTITY_OPERATOR: &str = "spec.entityOperator.topicOperator.resources and userOperator.resources";
 /// A sentinel for `KnownOperator::object`: the field is on the workload's owner itself.
 const ON_OWNER: &str = "";
 
@@ -69,13 +80,7 @@ const KNOWN_OPERATORS: [KnownOperator; 13] = [
         TEMPLATE,
         ON_OWNER,
     ),
-    known(
-        "OpenKruise",
-        "apps.kruise.io",
-        &["UnitedDeployment"],
-        "the containers' resources in spec.template",
-        ON_OWNER,
-    ),
+    known("OpenKruise", "apps.kruise.io", &["UnitedDeployment"], IN_TEMPLATE, ON_OWNER),
     known(
         "Strimzi",
         "core.strimzi.io",
@@ -103,25 +108,13 @@ const KNOWN_OPERATORS: [KnownOperator; 13] = [
         ON_OWNER,
     ),
     known("Prometheus Operator", "monitoring.coreos.com", &["Alertmanager", "ThanosRuler"], "spec.resources", ON_OWNER),
-    known(
-        "Elastic Cloud on Kubernetes",
-        "elasticsearch.k8s.elastic.co",
-        &["Elasticsearch"],
-        "the containers' resources in spec.nodeSets[].podTemplate",
-        ON_OWNER,
-    ),
-    known(
-        "Elastic Cloud on Kubernetes",
-        "kibana.k8s.elastic.co",
-        &["Kibana"],
-        "the containers' resources in spec.podTemplate",
-        ON_OWNER,
-    ),
+    known("Elastic Cloud on Kubernetes", "elasticsearch.k8s.elastic.co", &["Elasticsearch"], IN_NODE_SETS, ON_OWNER),
+    known("Elastic Cloud on Kubernetes", "kibana.k8s.elastic.co", &["Kibana"], IN_POD_TEMPLATE, ON_OWNER),
 ];
 
 /// Strimzi's auxiliary Deployments: the name suffix, and the field of the `Kafka` that sets their resources.
 const KAFKA_COMPONENTS: [(&str, &str); 3] = [
-    ("-entity-operator", "spec.entityOperator.topicOperator.resources and userOperator.resources"),
+    ("-entity-operator", ENTITY_OPERATOR),
     ("-kafka-exporter", "spec.kafkaExporter.resources"),
     ("-cruise-control", "spec.cruiseControl.resources"),
 ];
@@ -231,10 +224,15 @@ pub(crate) fn controlling_operator(workload: &WorkloadView) -> Option<&OperatorO
 
 /// The warning that an unknown owner or the cluster's provider may overwrite the template.
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
+    overwrite_risk(workload).map(|risk| format!("{} {risk}", workload.reference))
+}
+
+/// That warning, as the rest of a sentence that starts with the workload's name.
+pub(crate) fn overwrite_risk(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
     if let Some(add_on) = workload.add_on {
         return Some(format!(
-            "{reference} is an add-on ({}): its provider's next reconciliation undoes a change of its template, \
+            "is an add-on ({}): its provider's next reconciliation undoes a change of its template, \
              which replaces the pods and loses the values",
             add_on.mark()
         ));
@@ -242,10 +240,7 @@ pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let owner = operator_owner(workload)
         .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template())?;
     let effect = if owner.is_controller { ", which replaces the pods and loses the values" } else { "" };
-    Some(format!(
-        "{reference} belongs to {owner} ({}), whose controller may overwrite its template{effect}",
-        owner.group
-    ))
+    Some(format!("belongs to {owner} ({}), whose controller may overwrite its template{effect}", owner.group))
 }
 
 #[cfg(test)]

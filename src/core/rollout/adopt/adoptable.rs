@@ -8,7 +8,7 @@ use super::preflight::hold_warnings;
 use crate::core::analysis::caveat::Gap;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::operator_owner::unknown_owner_warning;
+use crate::core::model::workload::operator_owner::overwrite_risk;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
@@ -22,6 +22,13 @@ use crate::core::rollout::final_check::Live;
 /// The most pods that a warning names.
 const MAX_NAMES: usize = 3;
 
+#[derive(Debug)]
+enum Warning {
+    Sentence(String),
+    /// The rest of a sentence that starts with the workload's name.
+    Predicate(String),
+}
+
 /// A workload whose pods allow an adoption.
 pub struct Adoptable {
     pub workload: WorkloadView,
@@ -30,7 +37,7 @@ pub struct Adoptable {
     pub runs: Vec<RunSummary>,
     /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
-    pub warnings: Vec<String>,
+    warnings: Vec<Warning>,
     /// What the requested startup check cannot cover.
     pub startup_gap: Option<Gap>,
 }
@@ -80,13 +87,27 @@ impl Adoptable {
             .chain(startup_warning.as_ref().map(ToString::to_string))
             .chain(replacement_warning(&replaced))
             .chain(recheck::describe(&unhealthy))
+            .map(Warning::Sentence)
             .collect::<Vec<_>>();
         let waits_for_external_apply = options.hold_timeout.is_some();
         if waits_for_external_apply {
-            warnings.extend(hold_warnings(&workload, target, pods));
+            warnings.extend(hold_warnings(&workload, target, pods).into_iter().map(Warning::Sentence));
         }
-        warnings.extend(unknown_owner_warning(&workload));
+        warnings.extend(overwrite_risk(&workload).map(Warning::Predicate));
         Ok(Self { workload, validated, runs, new_pods, warnings, startup_gap: None })
+    }
+
+    pub(crate) fn add_warnings(&mut self, sentences: impl IntoIterator<Item = String>) {
+        self.warnings.extend(sentences.into_iter().map(Warning::Sentence));
+    }
+
+    /// Each starts with `label`, which names the workload.
+    pub(crate) fn warnings(&self, label: &str) -> Vec<String> {
+        let lines = self.warnings.iter().map(|warning| match warning {
+            Warning::Sentence(text) => format!("{label}: {text}"),
+            Warning::Predicate(text) => format!("{label} {text}"),
+        });
+        lines.collect()
     }
 
     /// Whether the template has the values, and no pod has to be resized first.
@@ -137,7 +158,7 @@ mod tests {
         let standing = Standing::of(&record, Some(&web), pods.iter());
         let adoptable = Adoptable::check(web, &record, &standing, &pods, AdoptOptions::default(), 37, at).unwrap();
         assert_eq!(adoptable.validated.values, containers(&[("app", "requests.cpu=50m")]));
-        assert!(adoptable.warnings[0].contains("sidecars: mesh"), "{:?}", adoptable.warnings);
+        assert!(adoptable.warnings("web")[0].contains("sidecars: mesh"), "{:?}", adoptable.warnings);
         assert!(adoptable.is_already_adopted(None));
     }
 }
