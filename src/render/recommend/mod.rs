@@ -264,7 +264,7 @@ fn marker(workload: &WorkloadRecommendation, container: &ContainerRecommendation
     }
 }
 
-/// One line per value, with its reason.
+/// One line per value, with its reason. Commit messages keep this form, and `explanation_in` reads it.
 fn reasons(
     container: &ContainerRecommendation,
     marker: impl Fn(ResourceKey) -> &'static str,
