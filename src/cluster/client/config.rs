@@ -5,8 +5,8 @@
 //! the pod's service account. This module therefore builds the `Config` field by field, following the rules of
 //! client-go. For example, `--token` replaces the user's token, but the user's client certificate is still sent.
 //!
-//! `tests/it/kubeconfigs/table.rs` gives the same kubeconfigs to kapr and to kubectl. `docs/reference/connections.md`
-//! lists the known differences.
+//! `tests/it/kubeconfigs/table.rs` gives the same kubeconfigs to kapr and to kubectl. `docs/installation.md`
+//! lists the differences that matter to users.
 
 use std::path::{Path, PathBuf};
 

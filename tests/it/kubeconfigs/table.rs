@@ -1,7 +1,7 @@
 //! The kubeconfigs, variables and flags that kapr and kubectl are given, and what the server must then see:
 //! `SCHEME [CLIENT CERTIFICATE] [AUTHORIZATION] [as USER] [in GROUP] [EXTRA=VALUE] [at PATH] [-n NAMESPACE]`.
-//! `refused: TEXT` expects both to fail, and kapr's error to contain TEXT. `A | kubectl: B` is a known difference, which
-//! docs/reference/connections.md lists. [`super::fixture::Fixture::fill`] explains the placeholders.
+//! `refused: TEXT` expects both to fail, and kapr's error to contain TEXT. `A | kubectl: B` is a known difference
+//! (see docs/installation.md). [`super::fixture::Fixture::fill`] explains the placeholders.
 
 const TLS: &str = "server: HTTPS, certificate-authority: ca.crt";
 const PLAIN: &str = "server: HTTP";
