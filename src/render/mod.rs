@@ -26,6 +26,7 @@ pub(crate) mod respond;
 pub(crate) mod review;
 pub mod rollout;
 mod spreadsheet;
+pub(crate) mod states;
 pub(crate) mod status;
 pub(crate) mod term;
 mod usage;

@@ -1,4 +1,4 @@
-//! The generator of the command reference, exit codes, RBAC roles, man pages and completion scripts.
+//! The generator of the command reference, exit codes, states, RBAC roles, man pages and completion scripts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,6 +11,7 @@ use clap::{Arg, Args, Command};
 use crate::cluster::rbac::reference_yaml;
 use crate::commands::completion;
 use crate::core::base::exit;
+use crate::render::states;
 
 const MAN_DIR: &str = "docs/man";
 const COMPLETIONS_DIR: &str = "completions";
@@ -48,6 +49,7 @@ pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
     let mut files = BTreeMap::from([
         (PathBuf::from("docs/reference/cli.md"), cli_reference(command.clone())),
         (PathBuf::from("docs/reference/exit-codes.md"), exit::reference()),
+        (PathBuf::from("docs/reference/states.md"), states::reference()),
         (PathBuf::from("docs/rbac.yaml"), reference_yaml()),
         (Path::new(COMPLETIONS_DIR).join(completion::SHIM), completion::SHIM_SCRIPT.to_owned()),
     ]);
@@ -260,6 +262,7 @@ mod tests {
             "docs/rbac.yaml",
             "docs/reference/cli.md",
             "docs/reference/exit-codes.md",
+            "docs/reference/states.md",
         ];
         assert_eq!(stale(Cli::command(), dir.path()).unwrap().len(), expected.len());
         let args = ReferenceArgs { dir: dir.path().to_owned() };
