@@ -211,6 +211,14 @@ mod tests {
     const TEXT: &str = "# Values.\ncharts:\n- namespace: shop\n  workload: deployment/web\n  valuesFile: values.yaml\n";
 
     #[test]
+    fn a_file_of_version_0_9_is_read_and_written_unchanged() {
+        let text = include_str!("../../tests/fixtures/0.9.0/kapr.yaml");
+        let config = RepositoryConfig::read(text).unwrap();
+        assert_eq!(config.charts[0].values_paths["app"], "spec.values.api.resources");
+        assert_eq!(config.to_text(&RepositoryConfig::default(), "", Layout::default()), text);
+    }
+
+    #[test]
     fn cr_only_line_ends_lose_no_entry() {
         assert_eq!(RepositoryConfig::read(&TEXT.replace('\n', "\r")).unwrap().charts.len(), 1);
     }

@@ -7,4 +7,5 @@ mod release_0_5;
 mod release_0_6;
 mod release_0_7;
 mod release_0_8;
+mod release_0_9;
 mod wire_names;
