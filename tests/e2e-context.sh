@@ -7,7 +7,7 @@
 #
 # KAPR_TEST_CONTEXT names a kubeconfig context with cluster-admin permissions; the current context is never used. The
 # tests create and delete namespaces and admission policies, and leave CustomResourceDefinitions. Every node needs busybox
-# under the names kapr.test/busybox:1 and kapr.test/busybox:2; CONTRIBUTING.md has the commands for kind, and tests/cluster
+# under the names kapr.test/busybox:1 and kapr.test/busybox:2; .github/workflows/ci.yml has the commands for kind, and tests/cluster
 # starts a cluster without Docker.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -8,7 +8,6 @@
 //!
 //! For example, kapr is about to edit `k8s/web.yaml` for the namespace `shop`. A script with
 //! `kubectl apply -n staging -f k8s` makes kapr refuse the edit, while `yamllint k8s` is ignored.
-//! `docs/reference/commit.md` lists all verdicts.
 
 mod action;
 mod destination;
