@@ -17,7 +17,7 @@ use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::suggestion::keeping::owner_advice;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::{Delivery, RecommenderOptions};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::{
@@ -283,6 +283,9 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     })
 }
 
+const JOB_USAGE: &str =
+    "The template of a started Job cannot change. Put these values into the manifest of the next one.";
+
 /// `is_applicable`: a server-side apply is safe for every workload of the output, all of which it would apply.
 fn ssa_usage(is_applicable: bool, patch_command: &str, manager: &str) -> String {
     if is_applicable {
@@ -336,7 +339,9 @@ fn render(
                 export.strategic_merge_patch(UnchangedContainers::Omitted),
             ),
         };
-        export.header(&usage) + &yaml(&value)
+        let patches_job =
+            workload.kind == WorkloadKind::Job && !matches!(format, Format::HelmValues | Format::Recommendation);
+        export.header(if patches_job { JOB_USAGE } else { &usage }) + &yaml(&value)
     });
     texts.collect::<Vec<_>>().join("---\n")
 }

@@ -108,7 +108,9 @@ impl<'a> Outlook<'a> {
     fn name_unrendered(&self) {
         let lines = unrendered(&self.workloads);
         if lines.is_empty() && self.workloads.iter().all(|watched| watched.source == Source::Absent) {
-            inform(&["this is no checkout of the manifests, so the deploy is checked only afterwards".to_owned()]);
+            inform(
+                &["this directory does not have the manifests, so the deploy is checked only afterwards".to_owned()],
+            );
         }
         inform(&lines.into_iter().map(|line| format!("checked only after the deploy: {line}")).collect::<Vec<_>>());
     }

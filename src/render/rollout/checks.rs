@@ -127,8 +127,14 @@ pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, 
     let mut groups = BTreeMap::<String, Vec<String>>::new();
     let notes = notes.collect::<Vec<_>>();
     let has_namespaces = spans_namespaces(notes.iter().map(|(member, _)| &member.workload));
+    let has_contexts = notes.windows(2).any(|pair| pair[0].0.context != pair[1].0.context);
     for (member, note) in notes {
-        groups.entry(note).or_default().push(member.workload.label(has_namespaces));
+        let label = member.workload.label(has_namespaces);
+        let name = match member.context.as_deref().filter(|_| has_contexts) {
+            Some(context) => format!("{label} (context {context})"),
+            None => label,
+        };
+        groups.entry(note).or_default().push(name);
     }
     let mut groups = groups.into_iter().collect::<Vec<_>>();
     groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));

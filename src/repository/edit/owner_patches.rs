@@ -109,6 +109,7 @@ pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &CandidateSource) -> 
     let name = &selected.pipeline.hops[owner.stage].owner;
     if owner.lacks_kustomization() {
         let path = &owner.manifests()?.path;
+        let path = if path.is_empty() { "the root directory" } else { path };
         return Some(format!(
             "list the manifests of {path} in a kustomization.yaml there, so that {name} can take patches"
         ));

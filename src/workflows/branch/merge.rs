@@ -102,7 +102,8 @@ async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {
         Checkout::BehindUpstream | Checkout::Diverged => "to get its commits: git pull --rebase",
         Checkout::Ahead { .. } => "push to the branch of the pull request",
         Checkout::Merged { .. } => {
-            "a merge of this branch would change nothing; start a new one from the deployed branch"
+            "a merge of HEAD would change nothing; push it if it takes values out of a pull request, or else start a \
+             new branch from the deployed one"
         }
         Checkout::OnDeployedBranch { .. } => {
             "pull, or move your commits to another branch; a push to the deployed branch would deploy them untested"
