@@ -205,6 +205,12 @@ async fn run(is_guaranteed: bool, events: Vec<Event>) {
 }
 
 #[test]
+fn a_cancellation_of_two_resizes_keeps_a_pod_guaranteed() {
+    let events = [Resize::Stuck, Resize::Lowered].map(|resize| Event::Kubectl { resize, pods: 2 });
+    on_paused_clock(run(true, events.to_vec()));
+}
+
+#[test]
 fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
     on_paused_clock(async {
         let mut user = User::new(true).await;

@@ -52,7 +52,7 @@ pub(crate) fn settled_resources(pod: &PodView, container: &ContainerView) -> Res
     let mut applied = applied_resources(container);
     let is_guaranteed = pod.qos == QosClass::Guaranteed && container.desired.requests == container.desired.limits;
     if is_guaranteed && pod.resize_in_progress.is_some() {
-        applied.requests.memory = applied.limits.memory;
+        applied.requests = applied.limits;
     }
     applied
 }
