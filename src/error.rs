@@ -1,11 +1,14 @@
 //! The top-level command error: a kind, a cause and hints. Errors from other layers get their hints here.
 
+mod message;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde_json::json;
 
+use self::message::Message;
 use crate::cluster::ClusterError;
 use crate::cluster::client::connection::ConnectError;
 use crate::cluster::errors::OperationError;
@@ -68,15 +71,15 @@ impl CommandError {
         Self { kind, error: error.into(), hints: Vec::new(), block: None }
     }
 
-    pub(crate) fn from_message(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self::new(kind, anyhow::Error::msg(message.into()))
+    pub(crate) fn from_message(kind: ErrorKind, message: impl Into<Hint>) -> Self {
+        Self::new(kind, Message(message.into()))
     }
 
-    pub fn usage(message: impl Into<String>) -> Self {
+    pub fn usage(message: impl Into<Hint>) -> Self {
         Self::from_message(ErrorKind::Usage, message)
     }
 
-    pub fn refused(message: impl Into<String>) -> Self {
+    pub fn refused(message: impl Into<Hint>) -> Self {
         Self::from_message(ErrorKind::Refused, message)
     }
 
@@ -173,7 +176,7 @@ impl CommandError {
 
     /// The final JSON event. It includes the exit code, which wrappers may not propagate.
     pub fn event(&self, at: Timestamp) -> String {
-        let message = self.error.chain().map(ToString::to_string).collect::<Vec<_>>().join(": ");
+        let message = self.message();
         let event =
             json!({"at": at, "kind": "Error", "exitCode": self.exit(), "message": message, "hints": self.hints});
         format!("{event}\n")
@@ -185,15 +188,15 @@ impl CommandError {
         let has_snippet = self.error.is::<SourceError>();
         let mut text = String::from("error: ");
         let mut printed = String::new();
-        for (depth, cause) in self.error.chain().enumerate() {
-            let cause = cause.to_string();
+        for (depth, message) in self.causes().into_iter().enumerate() {
+            let cause = message.to_data();
             // Skip a cause that an outer message already contains.
             if depth > 0 && printed.contains(&cause) {
                 continue;
             }
             let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let cleaned = if has_snippet { sanitize_lines(&cause) } else { flags.add_to(&sanitize(&cause)) };
+            let cleaned = if has_snippet { sanitize_lines(&cause) } else { flags.message(message) };
             let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
         }

@@ -27,6 +27,7 @@ use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
 use crate::core::record::journal::{Entry, Record};
+use crate::core::record::stored_text::policy_warnings;
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity, StatusReader};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -290,8 +291,8 @@ impl Session {
     }
 
     /// Prints warnings about this cluster. Commands that they suggest get its context, even with `--contexts`.
-    pub(crate) fn warn(&self, warnings: &[String]) {
-        warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
+    pub(crate) fn warn(&self, warnings: &[impl Into<Hint> + Clone]) {
+        warn(&self.connection_flags.messages(warnings.iter().cloned()));
     }
 
     /// For a read that several steps or workloads share.
@@ -304,7 +305,7 @@ impl Session {
     /// Prints the result for a workload that needs no run: a line, or a `Notice` with `-o json`.
     pub(crate) fn print_notice(&self, message: &str) -> CommandResult<()> {
         match self.mode().output {
-            OutputFlag::Text => print_wrapped(&format!("{}\n", self.connection_flags.add_to(&sanitize(message)))),
+            OutputFlag::Text => print_wrapped(&format!("{}\n", sanitize(message))),
             OutputFlag::Json => print(&format!("{}\n", notice(message))),
         }
     }
@@ -354,8 +355,7 @@ impl Session {
     /// What the run of a plan would not check. A program that reads JSON gets all of it.
     pub(crate) fn caveats(&self, report: &PreflightReport) -> Vec<String> {
         let is_full = self.is_wide() || self.mode().output == OutputFlag::Json;
-        let lines = checks::of_plan(report, Detail::new(is_full, stderr_columns()));
-        lines.iter().map(|line| self.connection_flags.add_to(line)).collect()
+        checks::of_plan(report, Detail::new(is_full, stderr_columns()))
     }
 
     pub(crate) fn streams(&self) -> Streams {
@@ -392,7 +392,7 @@ fn namespaces_with<'a>(at_least: usize, workloads: impl Iterator<Item = &'a Work
 
 fn client_hooks(verbosity: u8, terminal: Terminal) -> Hooks {
     let scope = Scope::current();
-    let warning: Hook<str> = Arc::new(move |text| scope.enter(|| warn(&[text.to_owned()])));
+    let warning: Hook<str> = Arc::new(move |text| scope.enter(|| warn(&[policy_warnings::parse(text)])));
     let scope = Scope::current();
     let request: Hook<RequestTrace> =
         Arc::new(move |trace| scope.enter(|| write_stderr_verbatim(&format!("{trace}\n"))));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
+use crate::core::model::suggestion::{Hint, hint};
 
 pub(crate) mod adopt;
 mod advice;
@@ -89,16 +90,24 @@ pub enum ClusterError {
     #[error("{operation}: {reason}")]
     Unknown { operation: String, reason: String },
     /// A 403, or a 401 after a credential refresh. Not retryable.
-    #[error("{operation}: {reason}")]
-    Forbidden { operation: String, reason: String },
+    #[error("{operation}: {}", .reason.to_data())]
+    Forbidden { operation: String, reason: Hint },
 }
 
 impl ClusterError {
+    /// Unlike `Display`, it keeps the command that the reason suggests.
+    pub(crate) fn message(&self) -> Hint {
+        match self {
+            Self::Unknown { .. } => self.to_string().into(),
+            Self::Forbidden { operation, reason } => hint![operation, ": ", reason],
+        }
+    }
+
     /// Wraps a client error with the operation that failed.
     pub fn of(operation: impl Into<String>, error: &kube::Error) -> Self {
         let (operation, reason) = (operation.into(), errors::format_error(error));
         if errors::is_auth_error(error) {
-            Self::Forbidden { operation, reason }
+            Self::Forbidden { operation, reason: reason.into() }
         } else {
             Self::Unknown { operation, reason }
         }

@@ -14,6 +14,7 @@ use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::Hint;
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::{PlannedRun, markdown};
@@ -78,7 +79,7 @@ async fn branch_warning(
     args: &RolloutArgs,
     targets: &[Target<'_>],
     clusters: &Clusters,
-) -> CommandResult<Option<String>> {
+) -> CommandResult<Option<Hint>> {
     let [session] = &clusters.sessions[..] else { return Ok(None) };
     if args.selection().filename.is_empty() {
         return Ok(None);
@@ -91,17 +92,17 @@ async fn print_markdown(
     targets: &[Target<'_>],
     clusters: &Clusters,
     coverage: &Coverage,
-    warnings: &[String],
+    warnings: &[Hint],
     prices: &PriceFlags,
 ) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let mut plans = Vec::new();
     let mut problems =
-        Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload, a namespace or a context".to_owned()));
+        Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload, a namespace or a context".into()));
     for Planned { session, spec, report } in plan_each(targets, clusters).await {
         let report = match report {
             Err(PreflightFailure::NotFound(error)) if targets.len() > 1 => {
-                problems.push(error.to_string());
+                problems.push(Hint::from(&error));
                 summary.is_refused = true;
                 continue;
             }
@@ -112,7 +113,8 @@ async fn print_markdown(
         let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
         plans.push(PlannedRun { context, spec, report });
     }
-    let text = markdown(&coverage.reviews, &plans, &problems, warnings, prices.prices().as_ref());
-    print(&shared_flags(&clusters.sessions).only_context().add_to(&text))?;
+    let flags = shared_flags(&clusters.sessions);
+    let text = markdown(&coverage.reviews, &plans, &problems, warnings, prices.prices().as_ref(), &flags);
+    print(&text)?;
     Ok(summary)
 }

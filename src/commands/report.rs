@@ -85,11 +85,9 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let report = progress::during(session.mode(), "reading records", None, read).await?;
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
-        None if is_html => {
-            let page = report::html(&report).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
-            session.connection_flags.escaped_for_html().add_to(&page)
-        }
-        None => session.connection_flags.add_to(&report::markdown(&report)),
+        None if is_html => report::html(&report, &session.connection_flags)
+            .map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?,
+        None => report::markdown(&report, &session.connection_flags),
     };
     print(&text)?;
     Ok(if is_partial { Exit::PartiallyDone } else { Exit::Done })

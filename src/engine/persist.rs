@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionFuture, AdmissionRejection, PolicyClient};
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::persist::{
     self, InstalledPolicy, PersistDecision, PersistOutcome, PersistRequest, PolicyBlocks, PolicyManifest, PolicyRole,
@@ -60,7 +61,7 @@ async fn try_install(client: &dyn PolicyClient, request: &PersistRequest) -> Res
     let workload = &request.workload;
     let (template, installed) = futures::try_join!(client.template(workload), client.installed(Some(workload)))?;
     let Some(template) = template.filter(|template| template.uid == request.uid) else {
-        return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), policy_may_remain: false });
+        return Ok(PersistOutcome::Failed { message: format!("{workload} is gone").into(), policy_may_remain: false });
     };
     let new_pod = match (request.mode, request.owners.first()) {
         (persist::Persist::Pods, Some(owner)) => match client.dry_run_create_pod(workload, owner, None).await? {
@@ -93,9 +94,9 @@ async fn try_install(client: &dyn PolicyClient, request: &PersistRequest) -> Res
 /// Returns a failed outcome after removing the pending policy, because an unverified policy might become active later.
 async fn fail(client: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
     match remove_pending_policy(client, &request.workload, None).await {
-        Ok(_) => PersistOutcome::Failed { message, policy_may_remain: false },
+        Ok(_) => PersistOutcome::Failed { message: message.into(), policy_may_remain: false },
         Err(error) => {
-            let message = format!("{message}; cleanup also failed: {error}");
+            let message = hint![message, "; cleanup also failed: ", error.message()];
             PersistOutcome::Failed { message, policy_may_remain: true }
         }
     }
@@ -178,9 +179,10 @@ pub(crate) async fn read_policies(
     };
     let Some(revision) = revision else { return Ok(Vec::new()) };
     let name = persist::policy_name(PolicyType::Template, workload);
+    let delete = Suggestion::kubectl("delete").operand("mutatingadmissionpolicybinding").operand(name);
     Err(ClusterError::Forbidden {
         operation: format!("the admission policy for pending revision {revision} of {workload} must be removed first"),
-        reason: format!("an administrator can remove it: kubectl delete mutatingadmissionpolicybinding {name}"),
+        reason: hint!["an administrator can remove it: ", delete],
     })
 }
 

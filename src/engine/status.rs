@@ -147,7 +147,11 @@ impl<S: Store + Sync> StatusReader<'_, S> {
                 cache.apply(change, self.clock.now());
             }
             if let Some(reason) = cache.forbidden.take() {
-                return Err(ClusterError::Forbidden { operation: "cannot watch pods".to_owned(), reason }.into());
+                return Err(ClusterError::Forbidden {
+                    operation: "cannot watch pods".to_owned(),
+                    reason: reason.into(),
+                }
+                .into());
             }
             if Instant::now() >= workload_due || cache.has_new_unowned {
                 if let Ok(observed) = self.cluster.workload(&reference).await {

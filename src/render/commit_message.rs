@@ -13,6 +13,7 @@ use super::rollout::checks;
 use super::term::text;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;
@@ -125,15 +126,18 @@ pub(crate) struct Review {
     /// The change in requests, and the number of pods.
     pub saving: (RequestsDelta, usize),
     /// Why it takes out values of earlier commits.
-    pub taken_out: Vec<String>,
+    pub taken_out: Vec<Hint>,
     /// The lines by which later commands recognize it.
     pub trailers: String,
 }
 
 impl Review {
     fn lines(&self) -> Vec<String> {
-        let mut lines =
-            self.taken_out.iter().map(|reason| format!("Takes out proposed values: {reason}.")).collect::<Vec<_>>();
+        let mut lines = self
+            .taken_out
+            .iter()
+            .map(|reason| format!("Takes out proposed values: {}.", reason.to_data()))
+            .collect::<Vec<_>>();
         if self.is_proposal {
             let (change, pods) = (requests_delta_text(self.saving.0), text::plural(self.saving.1, "pod"));
             if self.saving.1 > 0 {
@@ -141,7 +145,9 @@ impl Review {
             }
             lines.extend(self.reasons.iter().take(MAX_REASONS).map(|reason| format!("- {reason}")));
             lines.push(NOT_VALIDATED.to_owned());
-            lines.extend(self.new_pods.map(|effect| format!("They cannot get one, and {effect}.")));
+            lines.extend(
+                self.new_pods.map(|effect| format!("They cannot get one, and {}.", effect.message().to_data())),
+            );
         }
         lines.iter().map(|line| text::sanitize(line).into_owned()).collect()
     }

@@ -1,9 +1,8 @@
 //! The connection flags that suggested commands repeat, so that they reach the same cluster as the same user when
 //! pasted.
 //!
-//! They are added when text is written for a person, and never to data such as JSON, manifests or diffs. Hints and
-//! results have typed commands. The warnings, notices and reasons of `core` are strings, as in records and events, so
-//! commands in them are recognized by their text.
+//! They are added when text is written for a person, and never to data such as JSON, manifests or diffs. Only the typed
+//! commands of a [`Hint`] get them: text is never searched.
 //!
 //! A `helm` command keeps a flag that Helm lacks, such as `--cluster`, so that it fails instead of deploying to another
 //! cluster. `argocd` commands get no flags.
@@ -17,15 +16,6 @@ const CONTEXT: &str = "--context";
 
 /// The only boolean flag. Its value must follow an equals sign.
 pub(crate) const INSECURE_SKIP_TLS_VERIFY: &str = "--insecure-skip-tls-verify";
-
-/// The commands in the messages of `core`, up to the place of the flags.
-const COMMANDS: [(&str, Program); 5] = [
-    ("kubectl kapr", Program::Kapr),
-    ("kubectl argo rollouts", Program::ArgoRollouts),
-    ("kubectl delete", Program::Kubectl),
-    ("kubectl rollout", Program::Kubectl),
-    ("kubectl set resources", Program::Kubectl),
-];
 
 /// Translates the name of a kubectl flag. A flag that Helm lacks, such as `--cluster`, keeps its name, so that Helm
 /// rejects the command instead of deploying to another cluster.
@@ -113,13 +103,6 @@ impl ConnectionFlags {
         Self::new(self.context.clone(), Vec::new())
     }
 
-    /// For [`Self::add_to`] in a page of HTML.
-    pub(crate) fn escaped_for_html(&self) -> Self {
-        let escape = |value: &String| value.replace('&', "&amp;").replace('<', "&lt;");
-        let others = self.others.iter().map(|(flag, value)| (*flag, escape(value)));
-        Self::new(self.context.as_ref().map(escape), others.collect())
-    }
-
     /// The same flags with a placeholder for the context.
     pub(crate) fn for_any_context(&self) -> Self {
         self.with_context(Some("CONTEXT"))
@@ -150,33 +133,16 @@ impl ConnectionFlags {
     pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
         let hint = hint.into().in_default_namespace(self.namespace.as_ref()).with_checkout(&self.checkout);
         let hint = if self.all_namespaces { hint.for_whole_branch() } else { hint };
-        sanitize(&hint.format(&|program| self.arguments(program))).into_owned()
+        self.message(hint)
     }
 
-    /// Adds the flags to the commands in a message of `core`. A command that already has these flags or a context is
-    /// unchanged.
-    pub(crate) fn add_to(&self, text: &str) -> String {
-        let mut insertions = Vec::new();
-        for (command, program) in COMMANDS {
-            for (start, _) in text.match_indices(command) {
-                let (end, arguments) = (start + command.len(), self.arguments(program));
-                let rest = &text[end..];
-                let is_longer_word = rest.starts_with(char::is_alphanumeric);
-                let has_flags =
-                    rest.starts_with(&arguments) || rest.starts_with(&format!(" {} ", flag_name(program, CONTEXT)));
-                let needs_no_cluster = rest.starts_with(" completion");
-                if !is_longer_word && !has_flags && !needs_no_cluster {
-                    insertions.push((end, arguments));
-                }
-            }
-        }
-        insertions.sort_unstable();
-        let mut out = text.to_owned();
-        // From the end, so that an insertion does not move the remaining positions.
-        for (at, arguments) in insertions.iter().rev() {
-            out.insert_str(*at, arguments);
-        }
-        out
+    /// The sanitized text of a warning, a notice or a reason. Unlike [`Self::show`], it adds no namespace or checkout.
+    pub(crate) fn message(&self, message: impl Into<Hint>) -> String {
+        sanitize(&message.into().format(&|program| self.arguments(program))).into_owned()
+    }
+
+    pub(crate) fn messages(&self, messages: impl IntoIterator<Item = impl Into<Hint>>) -> Vec<String> {
+        messages.into_iter().map(|message| self.message(message)).collect()
     }
 }
 
@@ -203,18 +169,12 @@ mod tests {
     }
 
     #[rstest]
-    #[case(
-        "`kubectl kapr abort`, kubectl delete pods",
-        "`kubectl kapr --context a abort`, kubectl delete --context a pods"
-    )]
-    #[case("kubectl argo rollouts promote", "kubectl argo rollouts --context a promote")]
-    #[case("kubectl delete --context b pod", "kubectl delete --context b pod")]
-    #[case("kubectl kapr completion install", "kubectl kapr completion install")]
-    #[case("kubectl deletes what kubectl can", "kubectl deletes what kubectl can")]
-    #[case("`helm upgrade web` failed", "`helm upgrade web` failed")]
-    fn suggested_commands_get_the_context(#[case] text: &str, #[case] want: &str) {
-        assert_eq!(flags(Some("a"), &[]).add_to(text), want);
-        assert_eq!(ConnectionFlags::default().add_to(text), text);
+    #[case(Suggestion::kapr("plan").reading_git(), "kubectl kapr --context a plan --from git")]
+    #[case(Suggestion::kubectl("rollout").operand("resume"), "kubectl rollout --context a resume")]
+    #[case(Suggestion::of(Program::ArgoRollouts, "promote"), "kubectl argo rollouts --context a promote")]
+    fn a_message_gets_only_the_connection_flags(#[case] command: Suggestion, #[case] want: &str) {
+        let flags = flags(Some("a"), &[]).in_namespace(Some("shop".into())).with_checkout(" --offline".into());
+        assert_eq!(flags.message(command), want);
     }
 
     #[rstest]
@@ -240,7 +200,7 @@ mod tests {
                     helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true shop CHART \
                     --reuse-values -f FILE";
         assert_eq!(flags.show(Suggestion::kapr("adopt").deploying_with(Some(&deployer(ManagedBy::Helm)))), want);
-        assert_eq!(flags.add_to(want), want);
+        assert_eq!(flags.message(want), want);
     }
 
     #[rstest]
@@ -248,7 +208,7 @@ mod tests {
     #[case::current(None, "kubectl delete --as eve pods")]
     fn a_fleet_member_has_its_own_context(#[case] context: Option<&str>, #[case] want: &str) {
         let fleet = flags(context, &[("--as", "eve")]);
-        assert_eq!(fleet.add_to(&fleet.for_member(Some("eu")).add_to("kubectl delete pods")), want);
+        assert_eq!(fleet.for_member(Some("eu")).message(Suggestion::kubectl("delete").operand("pods")), want);
     }
 
     fn deployer(tool: ManagedBy) -> Deployer {

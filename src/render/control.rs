@@ -11,7 +11,7 @@ use crate::render::decreases;
 use crate::render::rollout::shown_steps::ShownSteps;
 use std::collections::BTreeSet;
 
-use crate::core::model::suggestion::{Hint, command, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Run, RunTask};
 use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
@@ -199,21 +199,24 @@ fn template_note(fate: TemplateFate) -> String {
 }
 
 /// A fleet shows no hints, so the message has the next step.
-fn obstacle_message(obstacle: &Obstacle, workload: &WorkloadRef) -> String {
+fn obstacle_message(obstacle: &Obstacle, workload: &WorkloadRef) -> Hint {
     match obstacle {
         Obstacle::Irreversible { by, added } => format!(
             "the last change of {workload} cannot be undone in place: {by} has added {}, and no resize can remove a \
              request or limit. Remove it from the manifest in git, and deploy that",
             format_values(added)
-        ),
+        )
+        .into(),
         Obstacle::LaterChange { increase_by, changed, lower } => {
             let changed = changed.iter().map(|slot| format!("{} of {}", slot.key, slot.container)).collect::<Vec<_>>();
-            format!(
-                "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back where it \
-                 was changed, in git or on the pods. To lower what {increase_by} had raised before: {}",
-                changed.join(", "),
-                lower.to_data()
-            )
+            hint![
+                format!(
+                    "the last change of {workload} was made outside kapr: {}. To undo it, put the old amount back where it \
+                 was changed, in git or on the pods. To lower what {increase_by} had raised before: ",
+                    changed.join(", ")
+                ),
+                Suggestion::clone(lower)
+            ]
         }
     }
 }
@@ -234,11 +237,11 @@ pub(crate) fn incomplete(incomplete: Incomplete) -> String {
 
 /// The error message and its hints.
 #[expect(clippy::too_many_lines, reason = "one arm for each error")]
-pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<Hint>) {
+pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (Hint, Vec<Hint>) {
     let verb = label_of(action).to_lowercase();
     let history = || vec![command("history", workload).into()];
     let retry = || vec![command("status", workload).into(), "to continue anyway, run the command again".into()];
-    match error {
+    let (message, hints) = match error {
         ControlError::NoRun => (format!("{workload} has no run to {verb}"), Vec::new()),
         ControlError::Ended { run } => {
             (format!("run {run} of {workload} has ended: there is nothing to {verb}"), history())
@@ -265,14 +268,11 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         ControlError::UndoUnfinished => {
             (format!("{workload} is already rolled back, but its undo is not finished"), Vec::new())
         }
-        ControlError::Overtaken { undo } => (
-            format!(
-                "a deploy has changed {workload} since its last run, and a cut stays; to undo that: {}",
-                undo.to_data()
-            ),
-            Vec::new(),
-        ),
-        ControlError::Blocked(obstacle) => (obstacle_message(obstacle, workload), Vec::new()),
+        ControlError::Overtaken { undo } => {
+            let cause = format!("a deploy has changed {workload} since its last run, and a cut stays");
+            return (hint![cause, "; to undo that: ", (**undo).clone()], Vec::new());
+        }
+        ControlError::Blocked(obstacle) => return (obstacle_message(obstacle, workload), Vec::new()),
         ControlError::NotRestorable { old } => (
             format!(
                 "the limits of {workload} do not allow {}; `git revert` the change and deploy it",
@@ -306,7 +306,8 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             message.clone(),
             vec!["free capacity on the node, or pass --allow-preemption to preempt lower-priority pods".into()],
         ),
-    }
+    };
+    (message.into(), hints)
 }
 
 #[cfg(test)]

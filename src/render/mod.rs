@@ -100,7 +100,7 @@ fn select_reporter<E, V, P, J, S>(
     mode: Mode,
     streams: Streams,
     view: V,
-    plain: impl FnOnce(Sink) -> P,
+    plain: impl FnOnce(Sink, ConnectionFlags) -> P,
     json: impl Fn(Sink) -> J,
     summary: impl FnOnce(Sink) -> S,
 ) -> Box<dyn Reporter<E>>
@@ -117,9 +117,8 @@ where
         OutputFlag::Json => Box::new(json(stdout)),
     };
     let progress: Box<dyn Reporter<E>> = match mode.progress {
-        // A live view adds the connection flags itself, before it truncates its lines.
         Progress::Live => Box::new(Live::of(view, stderr, streams.size, mode.color_stderr)),
-        Progress::Plain => Box::new(plain(stderr.with_flags(&streams.flags))),
+        Progress::Plain => Box::new(plain(stderr, streams.flags)),
         Progress::Json => Box::new(json(stderr)),
         Progress::Quiet => return output,
     };
@@ -161,7 +160,10 @@ mod tests {
     #[case("many", &event_fixtures::large_run_in_progress(500))]
     fn plain(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        event_fixtures::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
+        event_fixtures::replay_events(
+            script,
+            &mut Plain::new(Sink::new(Box::new(buffer.clone())), ConnectionFlags::default()),
+        );
         insta::assert_snapshot!(format!("plain_{name}"), buffer.text());
     }
 
@@ -223,7 +225,7 @@ mod tests {
     #[test]
     fn plain_lines_show_the_lease_holder_and_the_time_left() {
         let (buffer, started) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
-        let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
+        let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())), ConnectionFlags::default());
         plain.tick(started);
         plain.event(started, &event_fixtures::lease_wait_event("ann@laptop (pid 7)", started));
         for second in 1..=59 {
@@ -278,7 +280,7 @@ mod tests {
     fn no_notice_follows_the_json_result() {
         let buffer = SharedBuffer::default();
         let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
-        let notice = Event::Notice { level: crate::core::base::level::Level::Info, message: "stopping".to_owned() };
+        let notice = Event::Notice { level: crate::core::base::level::Level::Info, message: "stopping".into() };
         let mut script = event_fixtures::rolled_back();
         script.emit(notice.clone());
         event_fixtures::replay_events(&script, &mut reporter);

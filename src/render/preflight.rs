@@ -27,13 +27,19 @@ const MAX_LISTED: usize = 5;
 
 impl fmt::Display for PreflightError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&message(self))
+        f.write_str(&message(self).to_data())
     }
 }
 
-fn message(error: &PreflightError) -> String {
+impl From<&PreflightError> for Hint {
+    fn from(error: &PreflightError) -> Self {
+        message(error)
+    }
+}
+
+fn message(error: &PreflightError) -> Hint {
     use PreflightError as E;
-    match error {
+    let text = match error {
         E::NamespaceNotFound(name) => format!("there is no namespace {name}"),
         E::WorkloadNotFound(WorkloadRef { kind, namespace, name }) => {
             format!("{} {name:?} not found in namespace {namespace:?}", kind.singular())
@@ -44,7 +50,7 @@ fn message(error: &PreflightError) -> String {
             let (run, by, at) = (denial.run, &denial.by, denial.at.strftime("%Y-%m-%d %H:%M:%SZ"));
             format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
         }
-        E::Branch { workload, objection } => format!("{workload}: {objection}"),
+        E::Branch { workload, objection } => return hint![format!("{workload}: "), objection.message()],
         E::NoEligiblePods { workload, reasons, .. } => no_eligible_pods(workload, reasons),
         E::Irreversible(change) => change.to_string(),
         E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
@@ -67,7 +73,7 @@ fn message(error: &PreflightError) -> String {
         E::UnhealthyPods { workload, pods, .. } => {
             format!("{workload}: {}", recheck::describe(pods).unwrap_or_default())
         }
-        E::NotAdoptable(inner) => message(inner),
+        E::NotAdoptable(inner) => return message(inner),
         E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
         E::NotResizable(workload) => {
             let reason =
@@ -84,11 +90,12 @@ fn message(error: &PreflightError) -> String {
         E::ArgoPersistUnsupported { workload, mode } => {
             format!("--persist={} does not support Argo Rollouts such as {workload}", mode.name())
         }
-        E::Adoption(error) => adoption_message(error),
+        E::Adoption(error) => return adoption_message(error),
         E::Values(error) => values::message(error),
         E::EvictionFallback(error) => eviction_fallback_message(error),
         E::StartupCheck(error) => startup_check_message(error),
-    }
+    };
+    text.into()
 }
 
 const REPLACE_REQUIRES_ADOPT: &str =
@@ -245,10 +252,10 @@ fn startup_check_hints(error: &StartupCheckError) -> Vec<Hint> {
     }
 }
 
-fn adoption_message(error: &AdoptionError) -> String {
+fn adoption_message(error: &AdoptionError) -> Hint {
     use AdoptionError as E;
-    match error {
-        E::AdoptionRefused { workload, reason } => format!("{workload} {reason}"),
+    let text = match error {
+        E::AdoptionRefused { workload, reason } => return hint![format!("{workload} "), reason],
         E::RunUnfinished { workload, run } => format!("run {run} of {workload} has not finished"),
         E::RunNotValidated { workload, run, outcome } => {
             format!("run {run} of {workload} did not validate its values: it ended as {outcome}")
@@ -270,7 +277,8 @@ fn adoption_message(error: &AdoptionError) -> String {
         E::ManifestSetsHoldField { workload, field, .. } => {
             format!("the manifest of {workload} sets {field}, so applying it would end the hold")
         }
-    }
+    };
+    text.into()
 }
 
 fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {

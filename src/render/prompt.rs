@@ -2,7 +2,6 @@
 
 use std::fmt::{self, Write as _};
 
-use super::connection_flags::ConnectionFlags;
 use super::decreases::Field;
 use super::term::text::{pad, sanitize, wrap_hanging};
 
@@ -51,14 +50,6 @@ impl Prompt {
     pub(crate) fn warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         self.warnings.extend(warnings);
         self
-    }
-
-    /// Adds `flags` to the commands that the warnings suggest. The fields are left unchanged, because they may quote
-    /// the user's own command.
-    #[must_use]
-    pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
-        let warnings = self.warnings.iter().map(|warning| flags.add_to(warning)).collect();
-        Self { warnings, ..self }
     }
 
     #[must_use]

@@ -23,7 +23,7 @@ pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>>
     };
     let stderr = Sink::new(streams.stderr);
     let progress: Option<Box<dyn Reporter<Event>>> = match mode.progress {
-        Progress::Live | Progress::Plain => Some(Box::new(Plain { sink: stderr.with_flags(&streams.flags) })),
+        Progress::Live | Progress::Plain => Some(Box::new(Plain { sink: stderr })),
         Progress::Json => Some(Box::new(Json::new(stderr))),
         Progress::Quiet => None,
     };

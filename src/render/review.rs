@@ -9,11 +9,13 @@ use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::stored_text::commits::{is_sharing_reason, sharing_reason};
 use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::render::connection_flags::ConnectionFlags;
 
 const COLUMNS: &[Column] = &[
     Column::non_empty("CONTEXT"),
@@ -46,7 +48,7 @@ pub(crate) struct BranchReview {
     /// The selection may span namespaces.
     pub has_namespaces: bool,
     /// Those that are about no single object. Like the following fields, they are only read for Markdown.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Hint>,
     /// What the commits of `commit -f` say about the values.
     pub reasons: BTreeMap<ChangedObject, Vec<String>>,
     pub runs: Vec<BranchRun>,
@@ -132,7 +134,7 @@ impl fmt::Display for ChangedObject {
 }
 
 /// Empty if the merge changes no object.
-pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
+pub(crate) fn table(branch: &BranchReview, columns: usize, flags: &ConnectionFlags) -> String {
     if branch.objects.is_empty() {
         return String::new();
     }
@@ -152,11 +154,11 @@ pub(crate) fn table(branch: &BranchReview, columns: usize) -> String {
         ]);
         let mut lines = Vec::from_iter(object.place());
         if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
-            lines.push(review.decision.to_string());
+            lines.push(flags.message(review.decision.message()));
         }
         let unusual = review.new_pods().filter(|new_pods| review.needs_new_pods() && *new_pods != NewPods::Replaced);
-        lines.extend(unusual.map(|new_pods| new_pods.to_string()));
-        lines.extend(review.not_held.clone());
+        lines.extend(unusual.map(|new_pods| flags.message(new_pods.message())));
+        lines.extend(flags.messages(&review.not_held));
         lines.extend(review.pin_violations.iter().cloned());
         if !review.other_changes.is_empty() {
             lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)));
@@ -180,7 +182,7 @@ pub(crate) fn json(branch: &BranchReview) -> Value {
             "owner": object.owner,
             "decision": review.decision.name(),
             "reason": review.decision.reason(),
-            "message": review.decision.to_string(),
+            "message": review.decision.message(),
             "values": review.target,
             "untested": untested.collect::<Vec<_>>(),
             "belowPin": review.pin_violations,

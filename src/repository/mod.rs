@@ -62,6 +62,7 @@ pub use self::render::tool::Tools;
 pub(crate) use self::saved::Fit;
 use self::saved::{NamedBy, NamedSource};
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 
 /// A work tree with the edits planned so far. Its methods block while renderers run.
@@ -108,7 +109,7 @@ pub struct PlacementOptions {
 impl Placement {
     /// All that changes besides the desired values.
     pub(crate) fn also_changes(&self) -> BTreeSet<String> {
-        &self.shared_with | &self.followers
+        self.shared_with.iter().map(Hint::to_data).chain(self.followers.iter().cloned()).collect()
     }
 
     /// The files that mention an edited file, and are no reason to doubt the edit.

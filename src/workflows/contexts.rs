@@ -4,6 +4,7 @@ use super::pipeline::Clusters;
 use crate::cli::session::Session;
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
+use crate::core::model::suggestion::hint;
 use crate::error::{CommandError, CommandResult};
 
 pub(crate) async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandResult) -> CommandResult {
@@ -25,7 +26,7 @@ pub(crate) async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) 
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {
     let context = session.connection.context.as_deref().unwrap_or_default();
-    session.warn(&[format!("context {context}: {:#}", error.error)]);
+    session.warn(&[hint![format!("context {context}: "), error.message()]]);
 }
 
 /// Fails only if every cluster failed.

@@ -57,7 +57,7 @@ pub(crate) async fn fit_to_workload(
     let limit_range = capping_range(session, &reference.namespace, options.caps_to_limit_range).await;
     let hpas = keda::autoscalers(&session.connection.read, reference).await.map_err(|error| error.to_string());
     let namespace = namespaces::annotations(&session.connection.read, &reference.namespace).await;
-    let mut notices = Vec::from_iter(namespace.as_ref().err().map(|error| format!("not checked: {error}")));
+    let mut notices = Vec::from_iter(namespace.as_ref().err().map(|error| format!("not checked: {error}").into()));
     let settings = workload
         .annotations
         .clone()
@@ -72,7 +72,7 @@ pub(crate) async fn fit_to_workload(
         return Ok(Fit::Ignored(refusal.hint("to change it anyway, pass the values with --set")));
     }
     let record = session.record(&workload).await.unwrap_or_else(|error| {
-        notices.push(format!("not checked for denied cuts: {error}"));
+        notices.push(format!("not checked for denied cuts: {error}").into());
         Record::default()
     });
     let mut denied_cuts =
@@ -96,7 +96,7 @@ pub(crate) async fn fit_to_workload(
     };
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {
-        notify(&session.connection_flags.add_to(notice));
+        notify(&session.connection_flags.message(notice));
     }
     loaded.recommendation = fitted.map_err(|FitError { message, hint }| CommandError {
         hints: Vec::from_iter(hint),

@@ -7,10 +7,11 @@ use std::sync::atomic::Ordering;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::cluster::discovery;
+use crate::core::model::suggestion::Hint;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::{Capabilities, Tools};
 
-pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
+pub(crate) fn interrupted(signal: i32, message: impl Into<Hint>) -> CommandError {
     CommandError::from_message(ErrorKind::from_signal(signal), message)
 }
 

@@ -159,6 +159,25 @@ const MAX_LOOP_DISTANCE: usize = 40;
 /// File names that do not predict the content.
 const VAGUE_NAMES: &[&str] = &["utils", "util", "helpers", "helper", "common", "misc", "manager", "imp"];
 
+/// The code that may format a suggested command without its connection flags.
+const WRITES_COMMANDS_AS_DATA: &[&str] = &[
+    "src/core/model/suggestion",
+    // The `Display` of errors.
+    "src/cluster/mod.rs",
+    "src/error.rs",
+    "src/error/message.rs",
+    "src/render/preflight.rs",
+    // Commit messages, JSON, YAML and CSV.
+    "src/commands/commit/write.rs",
+    "src/render/commit_message.rs",
+    "src/render/recommend/mod.rs",
+    "src/render/recommend/spreadsheet.rs",
+    // Only the final result of an eviction has a command, and a pod's event has none.
+    "src/core/eviction/status.rs",
+    // The list of what `--allow-shared` would change.
+    "src/repository/mod.rs",
+];
+
 struct Source {
     path: PathBuf,
     text: String,
@@ -429,4 +448,21 @@ fn an_upward_import_is_found_in_every_form() {
     assert_eq!(count("use crate::core::{base, status};"), 1);
     assert_eq!(count("crate::core::base::f(crate::core::review::g())"), 1);
     assert_eq!(count("use super::{machine, outcome};"), 1);
+}
+
+#[test]
+fn suggested_commands_stay_values() {
+    let mut violations = Vec::new();
+    for source in sources().iter().filter(|source| source.layer().is_some()) {
+        let is_test = source.path.iter().any(|part| part == "tests" || part == "tests.rs" || part == "properties.rs");
+        if is_test || WRITES_COMMANDS_AS_DATA.iter().any(|path| source.path.starts_with(path)) {
+            continue;
+        }
+
+        let product = source.code().take_while(|(_, line)| *line != "mod tests {");
+        for (number, _) in product.filter(|(_, line)| has_word(line, "to_data")) {
+            violations.push(source.violation(number, "keep the `Hint`, and print it with `ConnectionFlags`"));
+        }
+    }
+    assert_no_violations(&violations);
 }

@@ -5,14 +5,11 @@ use clap::Args;
 use super::pod::{pod_name, refuse_pods};
 use crate::cli::args::pod::is_pod_type;
 use crate::core::model::recommendation::is_valid_name;
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
 use crate::error::CommandError;
 
-pub(crate) const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
-
-pub(crate) const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
 const QUALIFIED_FORM: &str = "with a namespace, write NAMESPACE/TYPE/NAME, such as shop/deployment/web";
 const MAX_NAMESPACE_LEN: usize = 63;
 
@@ -168,12 +165,18 @@ pub(crate) fn is_bare_name(word: &str) -> bool {
 }
 
 /// For a verb of `kubectl rollout`, or another word that is mistaken for a workload.
-fn tip_for_verb(word: &str) -> Option<&'static str> {
+fn tip_for_verb(word: &str) -> Option<Hint> {
     match word {
-        "undo" => Some(UNDO),
-        "all" => Some("`kubectl kapr status` lists all workloads; as a value, it needs the `=`: --exit-code=all"),
-        "pause" | "resume" => Some(PAUSE),
-        "restart" => Some("`kubectl kapr evict TYPE/NAME` replaces the pods of a workload"),
+        "undo" => Some(hint!["`", Suggestion::kapr("rollback"), "` reverts the last run"]),
+        "all" => Some(hint![
+            "`",
+            Suggestion::kapr("status"),
+            "` lists all workloads; as a value, it needs the `=`: --exit-code=all"
+        ]),
+        "pause" | "resume" => Some(hint!["Ctrl-C pauses a run, and `", Suggestion::kapr("resume"), "` continues it"]),
+        "restart" => {
+            Some(hint!["`", Suggestion::kapr("evict").operand("TYPE/NAME"), "` replaces the pods of a workload"])
+        }
         _ => None,
     }
 }

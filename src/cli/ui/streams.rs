@@ -4,8 +4,9 @@ use std::io::{self, Write};
 
 use super::progress;
 use crate::cli::environment::{self, Scope, Stream};
+use crate::core::model::suggestion::Hint;
 use crate::error::CommandResult;
-use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::term::text::wrap_paragraphs;
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
 const MIN_COLUMNS: usize = 40;
@@ -19,25 +20,22 @@ pub(crate) fn notice(message: &str) -> serde_json::Value {
     serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
 }
 
-/// Sanitizes a message, and adds the connection flags of the command line to each command in it that has none.
-fn for_reader(message: &str) -> String {
-    let message = sanitize(message);
-    Scope::current()
-        .invocation
-        .get()
-        .map_or_else(|| message.to_string(), |invocation| invocation.flags.add_to(&message))
+/// Sanitizes a message, and gives its commands the connection flags of the command line.
+fn for_reader(message: impl Into<Hint>) -> String {
+    let flags = Scope::current().invocation.get().map(|invocation| invocation.flags.clone()).unwrap_or_default();
+    flags.message(message)
 }
 
-pub(crate) fn warn(warnings: &[String]) {
+pub(crate) fn warn(warnings: &[impl Into<Hint> + Clone]) {
     for warning in warnings {
-        write_stderr(&format!("Warning: {}\n", for_reader(warning)));
+        write_stderr(&format!("Warning: {}\n", for_reader(warning.clone())));
     }
 }
 
 /// Prints notices to stderr, such as which Prometheus was discovered.
-pub(crate) fn inform(notices: &[String]) {
+pub(crate) fn inform(notices: &[impl Into<Hint> + Clone]) {
     for notice in notices {
-        write_stderr(&format!("{}\n", for_reader(notice)));
+        write_stderr(&format!("{}\n", for_reader(notice.clone())));
     }
 }
 

@@ -177,7 +177,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
 
     let flags = shared_flags(&sessions);
     checked.has_skipped |= is_partial || has_unchecked;
-    let question = deploy_prompt(args, &checked, &outlooks, waiting, &flags);
+    let question = deploy_prompt(args, &checked, &outlooks, waiting);
     if args.preview.is_set() {
         sessions[0].print_preview(&question.unwrap_or_else(|| Prompt::new("No template needs a change or a hold.")))?;
         return Ok(CommandOutcome::Previewed.partial_if(checked.has_skipped));

@@ -18,7 +18,7 @@ use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::{ContainerResources, format_values};
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Run;
@@ -151,7 +151,7 @@ pub(super) async fn check_all<'a>(
                     && reference.kind.is_argo_rollout()
                     && !matches!(error, PreflightError::NotAdmitted { .. }) =>
             {
-                AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values: true }
+                AdoptionCheck::LeftOut { reason: Some(Hint::from(&error)), lacks_values: true }
             }
             Err(error) if args.contexts_arg.is_set() || args.selection.shows_namespaces() => {
                 let label = label(args, session, &reference);
@@ -173,11 +173,11 @@ pub(super) async fn check_all<'a>(
                 checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
             }
             AdoptionCheck::LeftOut { reason, lacks_values } => {
-                warn_left_out(args, session, reason.as_deref().unwrap_or("no validated run"), &label);
+                warn_left_out(args, session, reason.unwrap_or_else(|| "no validated run".into()), &label);
                 checked.has_skipped |= lacks_values;
             }
             AdoptionCheck::Restarted { reason, values } => {
-                warn_left_out(args, session, &reason, &label);
+                warn_left_out(args, session, reason, &label);
                 checked.expected.insert(label.clone(), Expected { values, role: Role::AwaitsManifest });
                 checked.restarted.push(label);
             }

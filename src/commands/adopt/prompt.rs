@@ -10,7 +10,6 @@ use crate::cli::ui::streams::warn;
 use crate::core::preflight::startup::description;
 use crate::core::record::journal::outcome_name;
 use crate::core::rollout::adopt::Adoptable;
-use crate::render::connection_flags::ConnectionFlags;
 use crate::render::control::run_origin;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
@@ -23,7 +22,6 @@ pub(super) fn deploy_prompt(
     checked: &Checked<'_>,
     outlooks: &[Outlook<'_>],
     waiting: Vec<String>,
-    flags: &ConnectionFlags,
 ) -> Option<Prompt> {
     let held = checked.targets.iter().map(|target| &target.label).chain(&checked.restarted).cloned().collect();
     let mut announced = Announcements::default();
@@ -39,7 +37,7 @@ pub(super) fn deploy_prompt(
     announced.restarted.extend(checked.restarted.iter().cloned());
 
     if !checked.targets.is_empty() {
-        return Some(prompt(args, &checked.targets, announced).with_flags(flags));
+        return Some(prompt(args, &checked.targets, announced));
     }
     if !announced.restarted.is_empty() || !announced.lowered.is_empty() {
         let prompt = Prompt::new("Go on without holding any workload.");

@@ -18,7 +18,7 @@ use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::proposal::Proposal;
 use crate::engine::adopt::preflight::Selected;
@@ -220,7 +220,7 @@ async fn retain_with_a_run(
         found.exists |= record.is_some();
         match record.transpose() {
             Err(error @ StoreError::Unreadable { .. }) if args.selection.is_listed() => {
-                warn_left_out(args, session, &error.to_string(), &label(args, session, &reference));
+                warn_left_out(args, session, error.to_string(), &label(args, session, &reference));
                 found.has_unreadable = true;
             }
             Err(error) => return Err(error.into()),
@@ -244,8 +244,8 @@ pub(super) fn warn_still_held(args: &AdoptArgs, session: &Session, workloads: &[
     }
 }
 
-pub(super) fn warn_left_out(args: &AdoptArgs, session: &Session, reason: &str, names: &str) {
+pub(super) fn warn_left_out(args: &AdoptArgs, session: &Session, reason: impl Into<Hint>, names: &str) {
     let effect =
         if args.waits_for_manifest() { "not held, so a changed template replaces the pods" } else { "skipped" };
-    session.warn(&[format!("{effect} ({reason}): {names}")]);
+    session.warn(&[hint![format!("{effect} ("), reason.into(), format!("): {names}")]]);
 }

@@ -19,7 +19,7 @@ pub(super) async fn select_blocked(
 ) -> CommandResult<Selection> {
     if let Some(first) = blocked.workloads.keys().next().filter(|_| blocked.are_all) {
         for (workload, Blocker { reason, .. }) in &blocked.workloads {
-            warn(&[format!("{}: {reason}", workload_label(workload))]);
+            warn(&[hint![format!("{}: ", workload_label(workload)), reason]]);
         }
         let flags = checkout_flags(Some(args.repo.as_path()).filter(|repo| *repo != "."), args.offline);
         let rollout = from_git("rollout", &first.namespace).with_flags(&flags).with_flags(" --verify --keep-going");
@@ -34,7 +34,7 @@ pub(super) async fn select_blocked(
     let mut reads = Vec::new();
     for (workload, Blocker { reason, droppable }) in &blocked.workloads {
         if droppable.keeps_undo {
-            let message = format!("the branch undoes a decrease, which is never dropped, although {reason}");
+            let message = hint!["the branch undoes a decrease, which is never dropped, although ", reason];
             refused.push(Refused::kept(workload, &CommandError::refused(message)));
         } else if droppable.values.is_empty() {
             let error =

@@ -10,6 +10,7 @@ use super::output::CommitItem;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::core::record::standing::{Restored, Standing, lowered};
@@ -146,7 +147,7 @@ impl Chooser<'_> {
             let warning =
                 if lower.is_empty() { String::new() } else { format!("; they get less: {}", format_values(&lower)) };
             item.placement.shared_with.extend(item.sharers.iter().map(|sharer| {
-                format!("{sharer}, whose pods are replaced unless it is rolled back and held too{warning}")
+                Hint::from(format!("{sharer}, whose pods are replaced unless it is rolled back and held too{warning}"))
             }));
         }
         Ok(choice)

@@ -17,7 +17,8 @@ use super::selection::{reject_unhealthy, workload_label};
 use super::skipped::{self, Cause, Skipped};
 use super::{admission, refusal};
 use crate::cli::session::read_concurrently;
-use crate::cli::ui::streams::{warn, write_stderr};
+use crate::cli::ui::streams::{inform, warn, write_stderr};
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -404,18 +405,18 @@ fn report(name: &str, item: &CommitItem) {
         let other = if item.is_partial && item.evidence.review.is_none() { " other" } else { "" };
         write_stderr(&format!("{name}: git already has the{other} {} values\n", item.evidence.kind()));
     }
-    for note in item.sharing_notes.iter().filter(|_| !placement.changes.is_empty()) {
-        write_stderr(&format!("{note}\n"));
+    if !placement.changes.is_empty() {
+        inform(&item.sharing_notes);
     }
-    let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}"));
-    let shared = placement.shared_with.iter().map(|other| format!("{name}: this also changes {other}"));
-    let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)));
-    let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}"));
+    let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}").into());
+    let shared = placement.shared_with.iter().map(|other| hint![format!("{name}: this also changes "), other]);
+    let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)).into());
+    let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}").into());
     warn(&unverified.chain(shared).chain(followers).chain(unsynced).collect::<Vec<_>>());
     if let Some(effect) = item.evidence.new_pods()
         && !placement.changes.is_empty()
     {
-        write_stderr(&format!("{name}: no canary; {effect}\n"));
+        inform(&[hint![name, ": no canary; ", effect.message()]]);
     }
 }
 

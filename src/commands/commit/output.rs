@@ -14,7 +14,7 @@ use crate::cli::ui::streams::{print as print_text, stderr_columns, warn, write_s
 use crate::core::base::name_list::name_list;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::new_pods::NewPods;
-use crate::core::model::suggestion::Hint;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
@@ -45,7 +45,7 @@ pub(crate) struct CommitItem {
     /// The containers that get the same values from the same edit.
     pub sharers: BTreeSet<Sharer>,
     /// What the edit does to them.
-    pub sharing_notes: Vec<String>,
+    pub sharing_notes: Vec<Hint>,
     /// Why the values of some containers are not part of the edit.
     pub left_out: Vec<PlacementError>,
     /// Set if the edit is a step of this undo, and nothing else.
@@ -95,8 +95,8 @@ impl CommitItem {
 #[derive(serde::Serialize)]
 pub(crate) struct Refused {
     workload: WorkloadRef,
-    reason: String,
-    hints: Vec<String>,
+    reason: Hint,
+    hints: Vec<Hint>,
 }
 
 impl Refused {
@@ -116,14 +116,13 @@ impl Refused {
     }
 
     fn warned(self, what: &str) -> Self {
-        let hint = self.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
-        warn(&[format!("{} {what}: {}{hint}", workload_label(&self.workload), self.reason)]);
+        let hint = self.hints.first().map_or_else(Hint::default, |hint| hint!["; ", hint]);
+        warn(&[hint![format!("{} {what}: ", workload_label(&self.workload)), &self.reason, hint]]);
         self
     }
 
     pub(super) fn new(workload: &WorkloadRef, error: &CommandError) -> Self {
-        let hints = error.hints.iter().map(Hint::to_data).collect();
-        Self { workload: workload.clone(), reason: format!("{:#}", error.error), hints }
+        Self { workload: workload.clone(), reason: error.message(), hints: error.hints.clone() }
     }
 }
 

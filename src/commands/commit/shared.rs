@@ -18,6 +18,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::shared_block::highest;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::ProposalVerdict;
 use crate::error::CommandResult;
@@ -105,7 +106,7 @@ impl Chooser<'_> {
         let workload = &item.recommendation.workload;
         let others = name_list(sharers.iter().map(ToString::to_string), usize::MAX);
         item.sharing_notes
-            .push(format!("{workload} shares its resources with {others}: all get {}", format_values(values)));
+            .push(format!("{workload} shares its resources with {others}: all get {}", format_values(values)).into());
 
         let of_others = sharers.iter().filter(|sharer| !is_in(sharer, workload));
         for (sharer, other) in of_others.filter_map(|sharer| Some((sharer, sharer.workload(&workload.namespace)?))) {
@@ -113,16 +114,16 @@ impl Chooser<'_> {
             let Some(live) = present.workload.filter(|_| proposed.of(&other).is_none()) else { continue };
             let own: ContainerResources = values.values().map(|values| (sharer.container.clone(), *values)).collect();
             let disregarded = live.annotations.disregarded_by(&live.template, &own);
-            item.sharing_notes.extend(disregarded.iter().map(|warning| format!("{other}: {warning}")));
+            item.sharing_notes.extend(disregarded.iter().map(|warning| format!("{other}: {warning}").into()));
             if live.template.gives_all(&own) {
                 continue;
             }
 
             let effect = NewPods::of(&live, &present.pods, &own).map_or_else(
-                || "a merge without the canary and `adopt` restarts its pods".to_owned(),
-                |effect| format!("no canary; {effect}"),
+                || "a merge without the canary and `adopt` restarts its pods".into(),
+                |effect| hint!["no canary; ", effect.message()],
             );
-            item.sharing_notes.push(format!("{other} has no proposal, and gets them too: {effect}"));
+            item.sharing_notes.push(hint![format!("{other} has no proposal, and gets them too: "), effect]);
         }
         Ok(())
     }

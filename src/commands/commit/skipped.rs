@@ -5,6 +5,7 @@ use super::output::Refused;
 use super::selection::workload_label;
 use crate::cli::ui::streams::warn;
 use crate::core::base::name_list::name_list;
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandError;
 use crate::repository::Question;
@@ -61,7 +62,7 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
         let error = &group[0].error;
         let names = name_list(workloads.iter().copied().map(workload_label), MAX_NAMES);
         let verb = if workloads.len() == 1 { "is skipped" } else { "are skipped for the same cause" };
-        warn(&[format!("{names} {verb}: {:#}", error.error)]);
+        warn(&[hint![format!("{names} {verb}: "), error.message()]]);
         if let Some(Cause::NoPlace(setup)) = &group[0].cause {
             chooser.session.suggest(setup.clone().into());
         } else if let Some(hint) = error.hints.first() {

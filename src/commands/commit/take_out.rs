@@ -9,7 +9,7 @@
 use super::choice::{Choice, Chooser, evidence};
 use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
@@ -34,7 +34,7 @@ pub(super) struct Rejected {
     values: ContainerResources,
     /// What takes their place. It lacks the keys that the branch has added.
     pub old: ContainerResources,
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Hint>,
     /// The `--file` with which they were written.
     pub file: Option<String>,
     /// `None` unless a review branch has changed the source.
@@ -105,7 +105,7 @@ impl Chooser<'_> {
             chooser.place(present, values, evidence).await?
         };
         if let Choice::Placed(item) = &mut choice {
-            item.placement.shared_with.extend(item.sharers.iter().map(ToString::to_string));
+            item.placement.shared_with.extend(item.sharers.iter().map(|sharer| Hint::from(sharer.to_string())));
         }
         if is_only_task && choice.writes_nothing() {
             // They have gone with those of another workload that reads the same key.
@@ -150,7 +150,7 @@ impl Chooser<'_> {
     pub(super) async fn take_out(&self, present: &WorkloadState, rejected: &Rejected) -> Planner {
         let name = present.reference.label(self.args.selection.shows_namespaces());
         for reason in &rejected.reasons {
-            self.session.warn(&[format!("{name}: its proposed values are taken out: {reason}")]);
+            self.session.warn(&[hint![format!("{name}: its proposed values are taken out: "), reason]]);
         }
         let Some(source) = &rejected.source else { return self.planner.clone() };
 
@@ -273,7 +273,7 @@ impl Chooser<'_> {
             left.settings().for_each(|one| rejected.values.set(one));
             old.settings().for_each(|one| rejected.old.set(one));
             rejected.file = rejected.file.or_else(|| proposal.file_for(live));
-            rejected.reasons.push(reason);
+            rejected.reasons.push(reason.into());
         }
 
         if !rejected.old.is_empty()

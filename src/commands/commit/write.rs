@@ -4,6 +4,7 @@ use super::choice::Chooser;
 use super::output::CommitItem;
 use super::selection::workload_label;
 use crate::cli::ui::streams::{warn, write_stderr};
+use crate::core::model::suggestion::Hint;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{EditSummary, prefixed};
 use crate::render::term::text::{plural, sanitize, shell_quote};
@@ -39,7 +40,7 @@ impl Chooser<'_> {
             shared_with: placement
                 .shared_with
                 .iter()
-                .cloned()
+                .map(Hint::to_data)
                 .chain(item.sharers.iter().map(ToString::to_string))
                 .collect(),
             followers: placement.followers.clone(),

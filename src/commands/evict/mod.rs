@@ -152,8 +152,8 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult<Co
     if args.yes || !has_work {
         session.warn(&warnings);
     }
-    let prompt = confirmation_prompt(args, session, &plans).warnings(warnings);
-    if has_work && !confirm(prompt.with_flags(&session.connection_flags), args.yes)? {
+    let prompt = confirmation_prompt(args, session, &plans).warnings(session.connection_flags.messages(warnings));
+    if has_work && !confirm(prompt, args.yes)? {
         return Ok(CommandOutcome::Cancelled);
     }
 
@@ -245,7 +245,7 @@ async fn execute(
     }
 
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
-    let notice = Event::Notice { level: Level::Info, message };
+    let notice = Event::Notice { level: Level::Info, message: message.into() };
     let signals = signals::current()?;
     let stop = async {
         let signal = signals.first().await;

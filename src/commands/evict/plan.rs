@@ -15,6 +15,7 @@ use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy, stay_message};
 use crate::core::model::pod::POD_TEMPLATE_HASH;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::PermissionPurpose;
 use crate::error::{CommandError, CommandResult};
 
@@ -70,7 +71,7 @@ async fn plan_nodes(
         if let Err(error) = planning.await {
             let refusal = |pod: &TargetPod| (pod.target.uid.clone(), error.error.to_string());
             plan.selected.refused = plan.selected.pods.iter().map(refusal).collect();
-            plan.selected.warnings = refusals(&plan.selected);
+            plan.selected.warnings = refusals(&plan.selected).into_iter().map(Hint::from).collect();
             first_error.get_or_insert(error);
             failed.push(plan);
         } else {
@@ -86,11 +87,11 @@ async fn plan_nodes(
 }
 
 /// With several namespaces, each names its own.
-pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<String> {
+pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<Hint> {
     let mut warnings = Vec::new();
     for plan in plans {
         let prefix = if plans.len() > 1 { format!("In {}: ", plan.namespace) } else { String::new() };
-        warnings.extend(plan.selected.warnings.iter().map(|warning| format!("{prefix}{warning}")));
+        warnings.extend(plan.selected.warnings.iter().map(|warning| hint![&prefix, warning]));
     }
     warnings
 }
@@ -122,9 +123,11 @@ impl NamespacePlan {
         let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
 
         let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
-        let mut warnings = refusals(selected);
-        warnings.extend(without_surge(selected));
-        warnings.extend(surge::new_node_warning(args, session, lifecycle, namespace, selected).await);
+        let mut of_routes =
+            refusals(selected).into_iter().chain(without_surge(selected)).map(Hint::from).collect::<Vec<_>>();
+        of_routes.extend(surge::new_node_warning(args, session, lifecycle, namespace, selected).await);
+
+        let mut warnings = Vec::new();
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
             let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
             warnings
@@ -147,7 +150,8 @@ impl NamespacePlan {
             let names = format_pod_names(&of_other_kinds);
             warnings.push(format!("--surge moves only a Deployment's pods. These are evicted without it: {names}."));
         }
-        selected.warnings.extend(warnings);
+        selected.warnings.extend(of_routes);
+        selected.warnings.extend(warnings.into_iter().map(Hint::from));
     }
 }
 

@@ -17,7 +17,7 @@ use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
-use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::model::suggestion::{Hint, Suggestion, command};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::lease::LeaseHolder;
 use crate::engine::eviction::SurgePlan;
@@ -33,7 +33,7 @@ pub(super) struct SelectedPods {
     /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`. Empty for named pods.
     pub description: String,
     /// Warnings about the effects of evicting these pods.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Hint>,
     /// With `--off-target`, what each workload's replacements must have.
     pub expected: Vec<ExpectedValues>,
     pub surge: Option<SurgePlan>,
@@ -46,7 +46,7 @@ impl SelectedPods {
         targets: Vec<Target>,
         mut pods: Vec<TargetPod>,
         description: String,
-        warnings: Vec<String>,
+        warnings: Vec<Hint>,
     ) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
         Self { targets, pods, description, warnings, expected: Vec::new(), surge: None, refused: BTreeMap::new() }
@@ -100,7 +100,7 @@ pub(super) async fn select_pods(
         let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
         let mut warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
-        warnings.extend(skipped);
+        warnings.extend(skipped.map(Hint::from));
         return Ok(SelectedPods::new(targets, pods, description, warnings));
     }
     let (names, workloads) = parse_arguments(&args.pods_or_workload, &session.connection.namespace)?;
@@ -184,7 +184,7 @@ async fn by_name(
     let mut warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
-        format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it")
+        format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it").into()
     }));
     Ok(SelectedPods::new(targets, pods, String::new(), warnings))
 }
@@ -207,13 +207,14 @@ async fn by_workload(
     let mut targets = selection::all(&pods);
     if !args.off_target {
         let mut warnings = replacement_warnings(session, &workload, &targets).await;
-        warnings.extend(skipped);
+        warnings.extend(skipped.map(Hint::from));
         // Only the stable ReplicaSet owns the pods of an Argo Rollout.
         let controller = Some(ControllerRef::Workload(reference.clone()));
         let left = others.iter().filter(|pod| pod.is_active() && pod.controller == controller).collect::<Vec<_>>();
         if !left.is_empty() {
             let names = format_pod_names(&left);
-            warnings.push(format!("Pods of other ReplicaSets of {reference} stay, unless you name them: {names}."));
+            warnings
+                .push(format!("Pods of other ReplicaSets of {reference} stay, unless you name them: {names}.").into());
         }
         return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
     }
@@ -262,7 +263,7 @@ pub(super) async fn replacement_warnings_by_owner(
     session: &Session,
     pods: &[TargetPod],
     selected: &[Target],
-) -> Vec<String> {
+) -> Vec<Hint> {
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
         Some(ControllerRef::Workload(workload)) => Some(workload.clone()),
@@ -279,7 +280,7 @@ pub(super) async fn replacement_warnings_by_owner(
 }
 
 /// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
-async fn replacement_warnings(session: &Session, workload: &WorkloadView, selected: &[Target]) -> Vec<String> {
+async fn replacement_warnings(session: &Session, workload: &WorkloadView, selected: &[Target]) -> Vec<Hint> {
     let owner = RecordOwner::of(workload);
     let (stored, lease, pods) =
         tokio::join!(session.store.read(&owner), session.store.read_lease(&owner), session.cluster.pods(workload));

@@ -19,6 +19,7 @@ use crate::cluster::resources::pod_config;
 use crate::core::eviction::command::EvictCommand;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::capacity::surge::MAX_NODES;
 use crate::core::preflight::capacity::trial_room::open_nodes;
 use crate::engine::eviction::SurgePlan;
@@ -117,7 +118,7 @@ pub(super) async fn new_node_warning(
     lifecycle: &KubeLifecycle,
     namespace: &str,
     selected: &SelectedPods,
-) -> Option<String> {
+) -> Option<Hint> {
     let mut by_workload = BTreeMap::<_, Vec<_>>::new();
     for pod in selected.pods.iter().filter(|pod| matches!(selected.route(pod), Some(Route::Surge(_)))) {
         by_workload.entry(pod.deployment()?).or_default().push(pod);
@@ -156,9 +157,11 @@ pub(super) async fn new_node_warning(
         stops_on_responder_failure: args.on_responder_failure == Some(FailureFlag::Stop),
     };
     let evict = command.for_pods(namespace, waiting.iter().map(|pod| &*pod.target.name));
-    Some(format!(
-        "The replacement of {names} needs a new node: its selectors, tolerations or anti-affinity rule out the \
-         present ones. kapr waits for an autoscaler. If you have none, first run: {}",
-        evict.to_data()
-    ))
+    Some(hint![
+        format!(
+            "The replacement of {names} needs a new node: its selectors, tolerations or anti-affinity rule out the \
+         present ones. kapr waits for an autoscaler. If you have none, first run: "
+        ),
+        evict
+    ])
 }

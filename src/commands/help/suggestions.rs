@@ -5,10 +5,11 @@ use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::cli::args::workload::{PAUSE, UNDO};
 use crate::commands::{Cli, Command};
 
 const CORDON: &str = "use `kubectl cordon` and `kubectl uncordon`; `kubectl kapr evict node/NAME` empties the node";
+const UNDO: &str = "`kubectl kapr rollback` reverts the last run";
+const PAUSE: &str = "Ctrl-C pauses a run, and `kubectl kapr resume` continues it";
 const ROLLOUT: &str = "`kubectl kapr rollout` resizes the pods of a workload";
 
 /// Verbs of kubectl and other tools, with their kapr equivalents.

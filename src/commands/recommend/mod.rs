@@ -162,7 +162,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         return Ok(Exit::Done);
     }
     if session.output.output == OutputFormat::Markdown {
-        print(&view.flags.only_context().add_to(&recommend::markdown(view)))?;
+        print(&recommend::markdown(view))?;
         return Ok(Exit::Done);
     }
     let text = |wide, columns| {

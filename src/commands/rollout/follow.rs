@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::Session;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::run::policy::Pause;
@@ -43,21 +44,21 @@ async fn supersede_on_change(
     newer: &NewerRecommendation,
     run: RunHandle,
 ) {
-    let mut last_error = String::new();
+    let mut last_error = Hint::default();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         match poll_source(args, session, current).await {
-            Ok(None) => last_error.clear(),
+            Ok(None) => last_error = Hint::default(),
             Ok(Some(next)) => {
                 let (origin, revision) = (&next.origin, next.revision());
-                run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
+                run.notice(format!("{origin} now recommends revision {revision}: superseding this run").into());
                 newer.get_or_init(|| next);
                 run.stop(StopReason::SupersedeRequested { by: session.process.operator.clone() });
                 return;
             }
             // The source may be half written or briefly missing, so the run continues.
             Err(error) => {
-                let text = format!("cannot follow the recommendation: {:#}", error.error);
+                let text = hint!["cannot follow the recommendation: ", error.message()];
                 if text != last_error {
                     run.notice(text.clone());
                     last_error = text;

@@ -14,6 +14,7 @@ use super::outcome::EvictResult;
 use super::pod_state::PodState;
 use crate::core::base::level::Level;
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::Hint;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
@@ -29,7 +30,7 @@ pub enum Event {
     /// An informational message or warning.
     Notice {
         level: Level,
-        message: String,
+        message: Hint,
     },
     /// The last event.
     Result(Box<EvictResult>),

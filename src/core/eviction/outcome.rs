@@ -11,7 +11,7 @@ use super::pod_state::PodState;
 use crate::core::base::exit::Exit;
 use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::model::pod::PodUid;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Hint, Suggestion};
 
 /// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -31,9 +31,9 @@ pub enum PodEvictionOutcome {
     },
     /// The eviction was withdrawn before the pod was deleted.
     #[serde(rename = "Stays")]
-    NotEvicted { message: String },
+    NotEvicted { message: Hint },
     /// It cannot be evicted.
-    Refused { message: String },
+    Refused { message: Hint },
 }
 
 impl PodEvictionOutcome {
@@ -54,11 +54,12 @@ impl PodEvictionOutcome {
         }
     }
 
-    pub fn message(&self) -> String {
+    pub fn message(&self) -> Hint {
         match self {
-            Self::Evicted | Self::Terminating { deadline: None } => String::new(),
-            Self::Terminating { deadline: Some(deadline) } => format!("grace period until {deadline}"),
-            Self::Terminated { message } | Self::NotEvicted { message } | Self::Refused { message } => message.clone(),
+            Self::Evicted | Self::Terminating { deadline: None } => Hint::default(),
+            Self::Terminating { deadline: Some(deadline) } => format!("grace period until {deadline}").into(),
+            Self::Terminated { message } => message.into(),
+            Self::NotEvicted { message } | Self::Refused { message } => message.clone(),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Resources, Setting, contains_values, format_values};
-use crate::core::model::suggestion::command;
 use crate::core::model::suggestion::keeping::persist_subcommand;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::refusals::stale_template_error;
@@ -94,15 +94,18 @@ pub(crate) fn warnings(
     record: &Record,
     lease_holder: &LeaseHolder,
     pods: &[PodView],
-) -> Vec<String> {
+) -> Vec<Hint> {
     let reference = &workload.reference;
     let mut out = Vec::new();
     if let (Some(run), LeaseHolder::Held { identity, expired_age: None, .. }) = (record.active(), lease_holder) {
         let operator = operator_of(identity);
-        out.push(format!(
-            "Run {} by {operator} is active on {reference} and must wait for the replacement pods.",
-            run.started.run
-        ));
+        out.push(
+            format!(
+                "Run {} by {operator} is active on {reference} and must wait for the replacement pods.",
+                run.started.run
+            )
+            .into(),
+        );
     }
     let standing = Standing::of(record, Some(workload), pods.iter());
     let by_hand = standing.unvalidated(&standing.pod_only.by_hand);
@@ -117,31 +120,36 @@ pub(crate) fn warnings(
     let Some(differences) = replacement_differences(workload, record, &lost) else { return out };
 
     let Some(started) = effective_run(record).filter(|_| by_hand.is_empty()) else {
-        let status = command("status", reference).to_data();
-        out.push(format!("The template of {reference} has {differences}: replacement pods lose {}. `{status}` says how to keep that.", format_values(&lost)));
+        let status = command("status", reference);
+        out.push(hint![
+            format!("The template of {reference} has {differences}: replacement pods lose {}. `", format_values(&lost)),
+            status,
+            "` says how to keep that."
+        ]);
         return out;
     };
     let consequence = match (record.active(), lease_holder.is_alive()) {
-        (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
+        (Some(_), true) => "replacement pods get the values only when the run resizes them.".into(),
         (Some(_), false) => {
-            let resume = command("resume", reference).to_data();
-            format!(
-                "replacement pods lose the values of run {}, which was interrupted; `{resume}` reapplies them.",
-                started.run
-            )
+            let resume = command("resume", reference);
+            hint![
+                format!("replacement pods lose the values of run {}, which was interrupted; `", started.run),
+                resume,
+                "` reapplies them."
+            ]
         }
         (None, _) if !started.can_be_kept() => {
-            format!("replacement pods lose the values of run {}, to which admission has objected.", started.run)
+            format!("replacement pods lose the values of run {}, to which admission has objected.", started.run).into()
         }
         (None, _) => {
-            let persist = command(persist_subcommand(reference, workload.managed_by), reference).to_data();
+            let persist = command(persist_subcommand(reference, workload.managed_by), reference);
             let advice = workload
                 .owner()
-                .map_or_else(|| format!("`{persist}` keeps them"), |owner| format!("Only {owner} keeps them"));
-            format!("replacement pods lose the validated values of run {}. {advice}.", started.run)
+                .map_or_else(|| hint!["`", persist, "` keeps them"], |owner| format!("Only {owner} keeps them").into());
+            hint![format!("replacement pods lose the validated values of run {}. ", started.run), advice, "."]
         }
     };
-    out.push(format!("The template of {reference} has {differences}: {consequence}"));
+    out.push(hint![format!("The template of {reference} has {differences}: "), consequence]);
     out
 }
 

@@ -166,7 +166,7 @@ impl PodEviction {
     pub(crate) fn on_denied(&mut self, message: &str, now: Timestamp) {
         if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
             let message = format!("{reason}; the withdrawal was denied: {message}");
-            self.desired = DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message });
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: message.into() });
         } else {
             self.withdraw(message, now);
         }
@@ -187,7 +187,7 @@ impl PodEviction {
         let is_wanted = matches!(self.desired, DesiredEviction::Queued | DesiredEviction::Evict);
         if is_wanted && observation.pod.is_some_and(|pod| pod.is_mirror) {
             let message = MIRROR_REFUSAL.to_owned();
-            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message: message.into() });
         }
         let mut yielded_to = None;
         if let Some(prior) = &self.prior_writes
@@ -234,7 +234,7 @@ impl PodEviction {
         }
         self.request_uid = Some(request.uid.clone());
         if let Some(message) = invalid_reason(request, observation) {
-            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message: message.into() });
             return self.delete_own_request(request);
         }
         self.next_evictor_or_controller_write(observation)
@@ -299,7 +299,7 @@ impl PodEviction {
         let outcome = match observation.pod {
             None => PodEvictionOutcome::Evicted,
             Some(pod) if is_terminating => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
-            Some(_) => PodEvictionOutcome::NotEvicted { message: reason.to_owned() },
+            Some(_) => PodEvictionOutcome::NotEvicted { message: reason.into() },
         };
         let Some(request) = request.filter(|request| !request.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.

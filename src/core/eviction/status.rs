@@ -70,7 +70,7 @@ pub(crate) fn pod_event(
     });
     let node = observation.pod.and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
     let message = match &pod_eviction.desired {
-        DesiredEviction::Finished(outcome) => outcome.message(),
+        DesiredEviction::Finished(outcome) => outcome.message().to_data(),
         DesiredEviction::Withdraw { reason, .. } if state == PodState::Withdrawing => reason.clone(),
         DesiredEviction::Queued | DesiredEviction::Evict | DesiredEviction::Withdraw { .. } => String::new(),
     };

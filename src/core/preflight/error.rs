@@ -11,7 +11,7 @@ use super::runtime;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, Slot};
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Hint, Suggestion};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::Deployer;
 use crate::core::model::workload::operator_owner::ResourceSource;
@@ -139,7 +139,7 @@ pub enum AdoptionError {
     ManifestSetsHoldField { workload: WorkloadRef, field: &'static str, obstacle: Option<String> },
     /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is
     /// refused.
-    AdoptionRefused { workload: WorkloadRef, reason: String },
+    AdoptionRefused { workload: WorkloadRef, reason: Hint },
 }
 
 /// Why evicting a pod would not give its replacement the values.

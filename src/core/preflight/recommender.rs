@@ -114,7 +114,7 @@ impl FitInputs<'_> {
         &self,
         recommended: &ContainerResources,
         options: &RecommenderOptions,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Hint>,
     ) -> Result<Recommendation, FitError> {
         let (origin, reference) = (self.origin, &self.workload.reference);
         let injected = injected(&self.workload.template, self.pods.iter());
@@ -125,11 +125,9 @@ impl FitInputs<'_> {
         if let Some(min) = &self.min {
             let raised = min.raise(&mut recommended);
             if !raised.is_empty() {
-                notices.push(format!(
-                    "{origin}: raised for {reference}, by {}: {}",
-                    min.origin,
-                    format_values(&raised)
-                ));
+                notices.push(
+                    format!("{origin}: raised for {reference}, by {}: {}", min.origin, format_values(&raised)).into(),
+                );
             }
         }
         if options.caps_to_limit_range {
@@ -146,11 +144,9 @@ impl FitInputs<'_> {
         if let Some(max) = &self.max {
             let capped = max.cap(&mut recommended, &current);
             if !capped.is_empty() {
-                notices.push(format!(
-                    "{origin}: capped for {reference}, by {}: {}",
-                    max.origin,
-                    format_values(&capped)
-                ));
+                notices.push(
+                    format!("{origin}: capped for {reference}, by {}: {}", max.origin, format_values(&capped)).into(),
+                );
             }
         }
         if let Some(until) = options.unsure_until {
@@ -159,12 +155,12 @@ impl FitInputs<'_> {
         self.skip_denied_cuts(&mut recommended, &current, notices)?;
         self.skip_hpa_requests(&mut recommended, notices)?;
         self.skip_unresizable(&mut recommended, notices)?;
-        notices.extend(self.derived_limits_notice(&given, &recommended, &current));
+        notices.extend(self.derived_limits_notice(&given, &recommended, &current).map(Hint::from));
         Recommendation::new(reference.clone(), recommended)
             .map_err(|error| FitError { message: format!("{origin}: {error}"), hint: None })
     }
 
-    fn capping_notices(&self, changed: &[CappedRequest]) -> Vec<String> {
+    fn capping_notices(&self, changed: &[CappedRequest]) -> Vec<Hint> {
         let (by_limit, by_range): (Vec<_>, Vec<_>) = changed.iter().partition(|request| request.is_at_limit);
         let range = format!("the LimitRange of namespace {}", self.workload.reference.namespace);
         let limits = format!("the limits of {}", self.workload.reference);
@@ -173,7 +169,7 @@ impl FitInputs<'_> {
         for (bound, requests) in [(range, by_range), (limits, by_limit)] {
             let requests = requests.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             if !requests.is_empty() {
-                notices.push(format!("{} adjusted to {bound}, as the VPA does: {requests}", self.origin));
+                notices.push(format!("{} adjusted to {bound}, as the VPA does: {requests}", self.origin).into());
             }
         }
         notices
@@ -197,38 +193,35 @@ self.workload.reference, format_values(&cuts)))
         &self,
         recommended: &ContainerResources,
         injected: &ContainerResources,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Hint>,
     ) {
         let (origin, reference) = (self.origin, &self.workload.reference);
         let outside_template = recommended.keys().filter(|name| !self.workload.template.contains_key(*name));
         let (injected_names, missing): (Vec<_>, Vec<_>) =
             outside_template.cloned().partition(|name| injected.contains_key(name));
         if !missing.is_empty() {
-            notices.push(format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
+            notices.push(
+                format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")).into(),
+            );
         }
         // The preflight of a resize has the same warning.
         if !injected_names.is_empty() && self.delivery == Delivery::Manifest {
             let values = injected_names.into_iter().map(|name| (name, Resources::default())).collect();
-            notices.extend(injected_warning(self.workload, &values));
+            notices.extend(injected_warning(self.workload, &values).map(Hint::from));
         }
     }
 
     /// Drops and reports the values that a resize cannot apply. Fails if nothing remains.
-    fn skip_unresizable(
-        &self,
-        recommended: &mut ContainerResources,
-        notices: &mut Vec<String>,
-    ) -> Result<(), FitError> {
+    fn skip_unresizable(&self, recommended: &mut ContainerResources, notices: &mut Vec<Hint>) -> Result<(), FitError> {
         let allow_one_way = match self.delivery {
             Delivery::ResizeOrNewPods if self.needs_only_new_pods(recommended) => {
                 let invalid = exclude_above_limits(recommended, &self.workload.template);
                 if !invalid.is_empty() {
                     let values = format_values(&invalid);
-                    notices.push(format!(
-                        "skipped from {}: {values}, because {}",
-                        self.origin,
-                        Obstacle::RequestAboveLimit
-                    ));
+                    notices.push(
+                        format!("skipped from {}: {values}, because {}", self.origin, Obstacle::RequestAboveLimit)
+                            .into(),
+                    );
                 }
                 return Ok(());
             }
@@ -263,7 +256,7 @@ self.workload.reference, format_values(&cuts)))
             let message = format!("{reference} cannot take all recommended values: {reasons}");
             return Err(FitError { message, hint: Some(hint!["to apply the others, omit --strict"]) });
         }
-        notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin));
+        notices.push(format!("skipped from {}: values of {reference}: {reasons}", self.origin).into());
         Ok(())
     }
 
@@ -281,7 +274,7 @@ self.workload.reference, format_values(&cuts)))
         until: Timestamp,
         recommended: &mut ContainerResources,
         current: &ContainerResources,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Hint>,
     ) -> Result<(), FitError> {
         let on_pods = self.pods.iter().map(|pod| pod.desired_of(recommended.keys())).collect::<Vec<_>>();
         let cuts = lowered(recommended, on_pods.iter().chain([current]));
@@ -297,7 +290,7 @@ self.workload.reference, format_values(&cuts)))
         if recommended.is_empty() {
             return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
         }
-        notices.push(format!("skipped from {}: values of {reference}: {reason}; {}", self.origin, hint.to_data()));
+        notices.push(hint![format!("skipped from {}: values of {reference}: {reason}; ", self.origin), hint]);
         Ok(())
     }
 
@@ -306,7 +299,7 @@ self.workload.reference, format_values(&cuts)))
         &self,
         recommended: &mut ContainerResources,
         current: &ContainerResources,
-        notices: &mut Vec<String>,
+        notices: &mut Vec<Hint>,
     ) -> Result<(), FitError> {
         let reference = &self.workload.reference;
         let on_pods = self.pods.iter().map(|pod| pod.desired_of(recommended.keys())).collect::<Vec<_>>();
@@ -329,20 +322,16 @@ self.workload.reference, format_values(&cuts)))
             if recommended.is_empty() {
                 return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
             }
-            notices.push(format!("skipped from {}: values of {reference}: {reason}; {}", self.origin, hint.to_data()));
+            notices.push(hint![format!("skipped from {}: values of {reference}: {reason}; ", self.origin), hint]);
         }
         Ok(())
     }
 
     /// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
-    fn skip_hpa_requests(
-        &self,
-        recommended: &mut ContainerResources,
-        notices: &mut Vec<String>,
-    ) -> Result<(), FitError> {
+    fn skip_hpa_requests(&self, recommended: &mut ContainerResources, notices: &mut Vec<Hint>) -> Result<(), FitError> {
         let (origin, reference) = (self.origin, &self.workload.reference);
         if let Err(error) = &self.hpas {
-            notices.push(format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}"));
+            notices.push(format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}").into());
         }
         let hpas = self.hpas.as_deref().unwrap_or_default();
         let Some(AutoscaledValues { values, by }) = exclude_autoscaled(hpas, recommended) else { return Ok(()) };
@@ -352,10 +341,7 @@ self.workload.reference, format_values(&cuts)))
             let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
             return Err(FitError { message, hint: Some(hint) });
         }
-        notices.push(format!(
-            "skipped from {origin}: {values}, because {by} scales {reference} on it; {}",
-            hint.to_data()
-        ));
+        notices.push(hint![format!("skipped from {origin}: {values}, because {by} scales {reference} on it; "), hint]);
         Ok(())
     }
 }

@@ -125,7 +125,7 @@ fn verify_settles_a_missing_check_but_no_downtime(#[case] startup: StartupWarnin
     let mut warnings = preflight.prompt_warnings(&spec);
     warnings.remove(WarningKind::MissingCheck);
 
-    assert_eq!(warnings.into_texts().contains(&text), stays);
+    assert_eq!(warnings.into_texts().contains(&text.into()), stays);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::capacity::node_autoscaler::NodeAutoscaler;
 use super::{PreflightReport, RunSpec, oom_denials, recommender, runtime};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
 use crate::core::record::persist;
 
@@ -19,33 +20,33 @@ pub(crate) enum WarningKind {
 #[derive(Debug)]
 struct Warning {
     kind: WarningKind,
-    text: String,
+    text: Hint,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Warnings(Vec<Warning>);
 
 impl Warnings {
-    fn add(&mut self, texts: impl IntoIterator<Item = String>) {
+    fn add(&mut self, texts: impl IntoIterator<Item = impl Into<Hint>>) {
         self.add_as(WarningKind::Other, texts);
     }
 
-    fn add_as(&mut self, kind: WarningKind, texts: impl IntoIterator<Item = String>) {
-        self.0.extend(texts.into_iter().map(|text| Warning { kind, text }));
+    fn add_as(&mut self, kind: WarningKind, texts: impl IntoIterator<Item = impl Into<Hint>>) {
+        self.0.extend(texts.into_iter().map(|text| Warning { kind, text: text.into() }));
     }
 
     pub(crate) fn remove(&mut self, kind: WarningKind) {
         self.0.retain(|warning| warning.kind != kind);
     }
 
-    pub(crate) fn into_texts(self) -> Vec<String> {
+    pub(crate) fn into_texts(self) -> Vec<Hint> {
         self.0.into_iter().map(|warning| warning.text).collect()
     }
 }
 
 impl PreflightReport {
     /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
-    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<String> {
+    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<Hint> {
         let mut warnings = Warnings::default();
         self.add_side_effects(spec, &mut warnings);
         warnings.into_texts()

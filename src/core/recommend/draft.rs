@@ -18,7 +18,7 @@ use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::pod::mesh::Mesh;
 use crate::core::model::pod::{ContainerTermination, ContainerView};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::model::workload::WorkloadKind;
 use crate::core::model::workload::hpa::Hpa;
@@ -373,7 +373,7 @@ impl Candidate {
         current: &Resources,
         usage: &UsageSummary,
         constraints: &Constraints<'_>,
-    ) -> Option<String> {
+    ) -> Option<Hint> {
         let key = ResourceKey::LimitsMemory;
         let limit = current.get(key);
         if !usage.was_oom_killed()
@@ -384,7 +384,7 @@ impl Candidate {
         let Some(limit) = limit else {
             return Some(format!(
                 "container {name} was OOM-killed without a limit of its own: check the memory of its node, and raise requests.memory"
-            ));
+            ).into());
         };
         let mut cuts = constraints.regressed.iter().map(|value| &value.cut);
         let before_cut = cuts.find(|cut| cut.slot.container == name && cut.slot.key == key).and_then(|cut| cut.old);
@@ -397,15 +397,16 @@ impl Candidate {
         }
         let max = self.settings().unwrap_or_default().max.and_then(|max| max.values.get(name)?.get(key));
         let how = match self.resizable() {
-            _ if max.is_some_and(|max| max <= limit) => "first raise its kapr.dev/max".to_owned(),
-            _ if !self.template.contains_key(name) => "change the settings of its injector".to_owned(),
+            _ if max.is_some_and(|max| max <= limit) => "first raise its kapr.dev/max".into(),
+            _ if !self.template.contains_key(name) => "change the settings of its injector".into(),
             Some(workload) => {
-                command("plan", &workload.reference).to_data() + &format_set_flags(&[(name.to_owned(), raised)].into())
+                let flags = format_set_flags(&[(name.to_owned(), raised)].into());
+                command("plan", &workload.reference).with_flags(&flags).into()
             }
             None => self.set_with(name, &raised),
         };
         let condition = if usage.oom_limit.is_some() { "" } else { ", unless that was done since" };
-        Some(format!("container {name} was OOM-killed, so raise its limit{condition}: {how}"))
+        Some(hint![format!("container {name} was OOM-killed, so raise its limit{condition}: "), how])
     }
 
     fn not_resizable_delta(&self, containers: &[ContainerRecommendation]) -> RequestsDelta {

@@ -17,6 +17,7 @@ use crate::core::analysis::usage::{DailyThrottling, HotPod, Patterns, is_fully_c
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::suggestion::{Hint, hint};
 
 /// A start is worth a note if it uses twice the request, and at least this many millicores more.
 const MIN_STARTUP_EXCESS: u64 = 100;
@@ -200,10 +201,13 @@ impl Sizing<'_> {
         })
     }
 
-    fn failed_cut_notes(&self, name: &str) -> impl Iterator<Item = String> {
+    fn failed_cut_notes(&self, name: &str) -> impl Iterator<Item = Hint> {
         self.holds.iter().filter_map(move |hold| {
             let HoldKind::FailedCut { allow } = &hold.kind else { return None };
-            Some(format!("{} of container {name} is {}; to lift that: {allow}", hold.slot.key, hold.reason))
+            Some(hint![
+                format!("{} of container {name} is {}; to lift that: ", hold.slot.key, hold.reason),
+                (**allow).clone()
+            ])
         })
     }
 

@@ -1,9 +1,11 @@
 //! A note about a workload, with the kind by which an overview folds it.
 
+use crate::core::model::suggestion::Hint;
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Note {
     pub kind: NoteKind,
-    pub text: String,
+    pub text: Hint,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,11 +41,11 @@ impl NoteKind {
         self.is_risk() || matches!(self, Self::Warning)
     }
 
-    pub(crate) fn note(self, text: impl Into<String>) -> Note {
+    pub(crate) fn note(self, text: impl Into<Hint>) -> Note {
         Note { kind: self, text: text.into() }
     }
 
-    pub(crate) fn notes(self, texts: impl IntoIterator<Item = String>) -> impl Iterator<Item = Note> {
+    pub(crate) fn notes(self, texts: impl IntoIterator<Item = impl Into<Hint>>) -> impl Iterator<Item = Note> {
         texts.into_iter().map(move |text| self.note(text))
     }
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::sizing::MIN_HISTORY_FOR_DEEP_CUTS;
 use crate::core::base::time::after;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::timeline::ValueTimelines;
 
@@ -21,7 +21,7 @@ pub(super) struct HeldValue {
 pub(super) enum HoldKind {
     FailedCut {
         /// The command that lifts it.
-        allow: String,
+        allow: Box<Suggestion>,
     },
     Raise,
     /// It applies only on a short history, which would otherwise halve the value every day.
@@ -32,8 +32,8 @@ pub(super) enum HoldKind {
 pub(super) fn holds(timelines: &ValueTimelines, workload: &WorkloadRef, now: Timestamp) -> Vec<HeldValue> {
     let mut holds = Vec::new();
     for (slot, hold) in timelines.holds(now) {
-        let allow = command("allow", workload).operand(&hold.run.revision).to_data();
-        let kind = if hold.follows_cut() { HoldKind::FailedCut { allow } } else { HoldKind::Raise };
+        let allow = command("allow", workload).operand(&hold.run.revision);
+        let kind = if hold.follows_cut() { HoldKind::FailedCut { allow: Box::new(allow) } } else { HoldKind::Raise };
         holds.push(HeldValue { slot: slot.clone(), kind, reason: reason(hold.until(), &hold.event(slot.key)) });
     }
     for timeline in timelines.iter() {

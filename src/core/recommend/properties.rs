@@ -207,7 +207,7 @@ proptest! {
         for container in draft.containers.iter().filter(|container| container.usage.was_oom_killed()) {
             let (current, killed_at) = (container.current.get(key), container.usage.oom_limit);
             let is_outdated = killed_at.is_some_and(|killed_at| current.is_none_or(|current| current > killed_at));
-            let has_step = draft.next_steps().any(|step| step.contains(&format!("container {} ", container.name)));
+            let has_step = draft.next_steps().any(|step| step.to_data().contains(&format!("container {} ", container.name)));
             prop_assert!(is_outdated || has_step || container.recommended.get(key) > current);
         }
     }

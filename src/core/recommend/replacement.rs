@@ -8,6 +8,7 @@ use crate::core::model::pod::ContainerRole;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::suggestion::{Hint, Suggestion};
 use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -18,7 +19,7 @@ pub struct NotResizable {
     pub values: Resources,
     pub reason: String,
     /// A command, or the field to change.
-    pub set_with: String,
+    pub set_with: Hint,
 }
 
 /// What the output does with a workload's values that cannot be applied in place.
@@ -116,9 +117,9 @@ impl Candidate {
     }
 
     /// How to give new pods these values.
-    pub(super) fn set_with(&self, container: &str, values: &Resources) -> String {
+    pub(super) fn set_with(&self, container: &str, values: &Resources) -> Hint {
         if let Some(owner) = self.operator() {
-            return self.operator_field(owner, container);
+            return self.operator_field(owner, container).into();
         }
         let mut sidecars =
             self.pod_template.iter().filter_map(|pod| pod["spec"]["initContainers"].as_array()).flatten();
@@ -131,7 +132,7 @@ impl Candidate {
         // A GitOps tool would revert the command.
         if is_sidecar || !has_command || self.managed_by.is_some() {
             let list = if is_sidecar { "initContainers" } else { "containers" };
-            return format!("change {path}.spec.{list}[name={container}].resources in its manifest");
+            return format!("change {path}.spec.{list}[name={container}].resources in its manifest").into();
         }
         let flag = |name: &str, is_limit: bool| {
             let values = values.present().filter(|(key, _)| key.is_limit() == is_limit);
@@ -141,7 +142,8 @@ impl Candidate {
             if values.is_empty() { values } else { format!(" --{name}={values}") }
         };
         let (subject, requests, limits) = (&self.subject, flag("requests", false), flag("limits", true));
-        format!("kubectl set resources {subject} -n {} -c {container}{requests}{limits}", subject.namespace)
+        let command = Suggestion::kubectl("set resources").operand(subject).in_namespace(&subject.namespace);
+        command.with_flags(&format!(" -c {container}{requests}{limits}")).into()
     }
 
     fn operator_field(&self, owner: &OperatorOwner, container: &str) -> String {

@@ -16,6 +16,7 @@ use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, format_values};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
@@ -44,7 +45,7 @@ pub struct WorkloadRecommendation {
     /// Messages about values that stay unchanged or could not be checked.
     pub notes: Vec<Note>,
     /// Each container that was OOM-killed and has no higher limit since, with what to do if none is recommended.
-    pub(super) oom_kills: Vec<(String, String)>,
+    pub(super) oom_kills: Vec<(String, Hint)>,
     /// Validated values that the pods have, and the template does not yet.
     pub(super) unadopted: ContainerResources,
     /// An increase lets an HPA remove pods, so the history understates what each pod will use.
@@ -207,7 +208,7 @@ impl WorkloadRecommendation {
     }
 
     /// What to do about each OOM kill for which no higher limit is recommended.
-    pub(crate) fn next_steps(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn next_steps(&self) -> impl Iterator<Item = &Hint> {
         let is_raised = |name: &String| {
             self.containers.iter().filter(|container| container.name == *name).any(|container| {
                 container.changes().get(ResourceKey::LimitsMemory) > container.current.get(ResourceKey::LimitsMemory)

@@ -64,7 +64,7 @@ pub(super) fn usage() -> UsageSummary {
 
 impl WorkloadRecommendation {
     pub(super) fn note_text(&self) -> String {
-        self.notes.iter().map(|note| note.text.as_str()).collect()
+        self.notes.iter().map(|note| note.text.to_data()).collect()
     }
 }
 
@@ -330,13 +330,13 @@ fn an_oom_kill_without_a_higher_value_has_a_next_step(
     #[case] want: &str,
 ) {
     let draft = Fixture::new(&[("app", current)], UsageSummary { oom_kills: Some(1), covered, ..usage() }).draft();
-    assert!(draft.next_steps().any(|step| step.contains(want)), "{draft:?}");
+    assert!(draft.next_steps().any(|step| step.to_data().contains(want)), "{draft:?}");
 }
 
 /// The values of container `app` that cannot be applied in place, and how to set them.
 fn not_resizable(fixture: &Fixture) -> String {
     let other = fixture.draft().containers.remove(0).not_resizable.unwrap();
-    format!("{}: {}", other.values, other.set_with)
+    format!("{}: {}", other.values, other.set_with.to_data())
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::model::suggestion::Hint;
 use crate::core::preflight::branch::objection::{Objection, Unvalidated};
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::in_place::Obstacle;
@@ -65,6 +66,18 @@ impl Decision {
             Self::Refused(objection) => objection.code(),
         }
     }
+
+    pub(crate) fn message(&self) -> Hint {
+        let text = match self {
+            Self::NeedsCanary(unvalidated) => unvalidated.to_string(),
+            Self::Validated => "its values are validated".to_owned(),
+            Self::AlreadyDeployed => "the template has its values".to_owned(),
+            Self::CannotBeTested(untested) => untested.to_string(),
+            Self::OutsideSelection => "the merge changes it, and it is outside the selection".to_owned(),
+            Self::Refused(objection) => return objection.message(),
+        };
+        text.into()
+    }
 }
 
 impl Untested {
@@ -78,19 +91,6 @@ impl Untested {
             Self::UnknownRevision(_) => "UnknownRevision",
             Self::OtherFields => "OtherFields",
             Self::RemovedWorkload => "RemovedWorkload",
-        }
-    }
-}
-
-impl fmt::Display for Decision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NeedsCanary(unvalidated) => unvalidated.fmt(f),
-            Self::Validated => f.write_str("its values are validated"),
-            Self::AlreadyDeployed => f.write_str("the template has its values"),
-            Self::CannotBeTested(untested) => untested.fmt(f),
-            Self::OutsideSelection => f.write_str("the merge changes it, and it is outside the selection"),
-            Self::Refused(objection) => objection.fmt(f),
         }
     }
 }

@@ -4,6 +4,7 @@ use super::{Decision, Review, Untested};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, format_values};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::Objection;
 use crate::core::record::evidence::recheck;
@@ -31,7 +32,7 @@ pub(crate) enum Action {
     /// Writes the values of the merge base in place of these.
     TakeOut {
         values: ContainerResources,
-        reasons: Vec<String>,
+        reasons: Vec<Hint>,
     },
     Refuse(Objection),
 }
@@ -75,46 +76,47 @@ impl Gate {
     }
 
     /// What the command says about an object that it does not refuse.
-    pub(crate) fn warnings(self, review: &Review) -> Vec<String> {
+    pub(crate) fn warnings(self, review: &Review) -> Vec<Hint> {
         let untested =
-            |prefix: &str| review.untested.iter().map(|what| format!("{prefix}: {what}")).collect::<Vec<_>>();
+            |prefix: Hint| review.untested.iter().map(|what| hint![&prefix, format!(": {what}")]).collect::<Vec<_>>();
         let effect = match review.new_pods {
-            None | Some(NewPods::Replaced) => "the merge replaces its pods".to_owned(),
-            Some(other) => other.to_string(),
+            None | Some(NewPods::Replaced) => "the merge replaces its pods".into(),
+            Some(other) => other.message(),
         };
         let mut warnings = match self {
             Self::Commit => return Vec::new(),
-            Self::Rollout { .. } => untested("not rolled out"),
+            Self::Rollout { .. } => untested("not rolled out".into()),
             Self::Merge { .. } if review.new_pods.is_some_and(NewPods::has_pods) => {
-                untested(&format!("{effect}, with untested values"))
+                untested(hint![&effect, ", with untested values"])
             }
-            Self::Merge { .. } => untested("the branch has untested values"),
+            Self::Merge { .. } => untested("the branch has untested values".into()),
         };
         let is_passed_over = self.action(review) == Action::Pass;
         if let Decision::Refused(_) | Decision::OutsideSelection | Decision::CannotBeTested(Untested::RemovedWorkload) =
             review.decision
             && is_passed_over
         {
-            warnings.push(review.decision.to_string());
+            warnings.push(review.decision.message());
         }
-        warnings.extend(recheck::describe(&review.outgrown));
+        warnings.extend(recheck::describe(&review.outgrown).map(Hint::from));
         if !review.merged_early.is_empty() {
             let values = format_values(&review.merged_early);
-            warnings.push(format!("the template already has {values}, which no canary has validated"));
+            warnings.push(format!("the template already has {values}, which no canary has validated").into());
         }
-        warnings.extend(review.not_held.iter().map(|reason| format!("{effect}: {reason}")));
+        warnings.extend(review.not_held.iter().map(|reason| hint![&effect, ": ", reason]));
         if let Some(condition) = &review.hold_doubt {
-            warnings.push(format!("with read-only access, kapr cannot tell whether it keeps its pods: {condition}"));
+            warnings
+                .push(format!("with read-only access, kapr cannot tell whether it keeps its pods: {condition}").into());
         }
         if let Some(pinned) = &review.pinned {
-            warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing"));
+            warnings.push(format!("its owner syncs revision {pinned}, so a merge deploys nothing").into());
         }
         // The preflight of a run names a pin itself.
         if !matches!(self, Self::Rollout { .. }) {
-            warnings.extend(review.pin_violations.iter().cloned());
+            warnings.extend(review.pin_violations.iter().map(Hint::from));
             if !review.other_changes.is_empty() && review.pinned.is_none() {
                 let fields = name_list(review.other_change_names(), MAX_FIELDS);
-                warnings.push(format!("the branch also changes {fields}, so {effect}"));
+                warnings.push(hint![format!("the branch also changes {fields}, so "), effect]);
             }
         }
         warnings
@@ -123,9 +125,9 @@ impl Gate {
 
 impl Review {
     /// What a reviewer must know besides the decision.
-    pub(crate) fn caveats(&self) -> Vec<String> {
+    pub(crate) fn caveats(&self) -> Vec<Hint> {
         let mut caveats = Gate::Rollout { require_canary: false }.warnings(self);
-        caveats.extend(self.pin_violations.iter().cloned());
+        caveats.extend(self.pin_violations.iter().map(Hint::from));
         caveats
     }
 
@@ -192,20 +194,20 @@ impl Review {
         {
             // Only its values can be taken out, and they need not be all that changes its template.
             return if self.other_changes.is_empty() {
-                Action::TakeOut { values: self.changes.clone(), reasons: vec![objection.to_string()] }
+                Action::TakeOut { values: self.changes.clone(), reasons: vec![objection.message()] }
             } else {
                 Action::Refuse(objection.clone())
             };
         }
         if let Some(reason) = self.overtaking.clone().filter(|_| !self.droppable.values.is_empty()) {
-            return Action::TakeOut { values: self.droppable.values.clone(), reasons: vec![reason] };
+            return Action::TakeOut { values: self.droppable.values.clone(), reasons: vec![reason.into()] };
         }
         if self.rejections.is_empty() {
             return Action::Pass;
         }
         Action::TakeOut {
             values: self.rejections.iter().flat_map(|rejection| rejection.values.settings()).collect(),
-            reasons: self.rejections.iter().map(|rejection| rejection.reason.clone()).collect(),
+            reasons: self.rejections.iter().map(|rejection| Hint::from(&rejection.reason)).collect(),
         }
     }
 }

@@ -48,6 +48,7 @@ use super::model::resources::{ContainerResources, Resources, Setting, Slot, cont
 use super::model::workload::WorkloadView;
 use super::preflight::in_place::Obstacle;
 use super::preflight::next_pod;
+use crate::core::model::suggestion::Hint;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unvalidated};
 use crate::core::preflight::branch::resource_change::ResourceChange;
@@ -79,7 +80,7 @@ pub(crate) struct Review {
     /// The other fields of the pod template that the branch changes.
     pub other_changes: Vec<OtherChange>,
     /// Why the merge goes ahead without a hold, and so replaces the pods.
-    pub not_held: Option<String>,
+    pub not_held: Option<Hint>,
     /// What a hold depends on, if that cannot be checked.
     hold_doubt: Option<String>,
     pub droppable: Droppable,
@@ -119,9 +120,9 @@ pub(crate) struct Conditions {
 /// Why `adopt` cannot hold a workload.
 pub(crate) enum HoldObstacle {
     /// Waiting would not keep the pods, so the merge replaces them.
-    Lasting(String),
+    Lasting(Hint),
     /// The merge has to wait for its end.
-    Passing(String),
+    Passing(Hint),
     /// It depends on this, which the user cannot see.
     Unknown(String),
 }

@@ -123,7 +123,7 @@ fn what_gets_a_canary(#[case] head: &str, #[case] runs: &[&str], #[case] target:
 #[case::raise_from_elsewhere("cpu=50m", &["validated mem=256Mi"], "", "lacks validated values of run 1")]
 fn what_the_record_refuses(#[case] head: &str, #[case] runs: &[&str], #[case] rejected: &str, #[case] reason: &str) {
     let review = review(&branch(head), "", runs);
-    let objection = review.objection().unwrap().to_string();
+    let objection = review.objection().unwrap().message().to_data();
     assert!(objection.contains(reason), "{objection}");
     let found: ContainerResources = review.rejections.iter().flat_map(|one| one.values.settings()).collect();
     assert_eq!(found, values(rejected));
@@ -151,7 +151,7 @@ fn a_stale_branch_is_refused_although_it_is_validated(
     #[case] template: &str,
     #[case] reason: &str,
 ) {
-    let objection = review(&branch, template, &["validated cpu=50m"]).objection().unwrap().to_string();
+    let objection = review(&branch, template, &["validated cpu=50m"]).objection().unwrap().message().to_data();
     assert!(objection.contains(reason), "{objection}");
 }
 
@@ -191,5 +191,5 @@ fn what_a_resize_cannot_do_is_named_and_not_tested() {
 fn a_request_above_its_limit_is_refused() {
     let head = containers(&[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=128Mi")]);
     let objection = review(&BranchValues { head, ..branch("") }, "", &[]).objection().unwrap();
-    assert!(objection.to_string().contains("requests.memory of app above limits.memory"), "{objection}");
+    assert!(objection.message().to_data().contains("requests.memory of app above limits.memory"), "{objection:?}");
 }

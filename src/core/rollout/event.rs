@@ -17,6 +17,7 @@ use crate::core::model::recommendation::duration_text;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::pod_state::PodState;
@@ -81,7 +82,7 @@ pub enum Event {
     /// An informational message or a warning.
     Notice {
         level: Level,
-        message: String,
+        message: Hint,
     },
     /// The final event: the run ended or this process stopped.
     Result(Box<RunResult>),

@@ -202,7 +202,10 @@ fn stop_notice(stop: &StopReason) -> Event {
         StopReason::LostLease { holder, .. } => format!("because it lost the lease to {holder}"),
         StopReason::Refused { message } => format!("on an error: {message}"),
     };
-    Event::Notice { level: Level::Warning, message: format!("the process stopped {why}; the run can be resumed") }
+    Event::Notice {
+        level: Level::Warning,
+        message: format!("the process stopped {why}; the run can be resumed").into(),
+    }
 }
 
 #[cfg(test)]
@@ -318,7 +321,7 @@ mod tests {
                 Event::Result(_) => "result".to_owned(),
                 Event::Waiting { on } => on.map_or("no wait".to_owned(), |on| format!("waits for {}", on.reason)),
                 Event::RollbackStarted { .. } => "rollback".to_owned(),
-                Event::Notice { message, .. } => message,
+                Event::Notice { message, .. } => message.to_data(),
             };
             format!("{}: {what}", at.as_second())
         };

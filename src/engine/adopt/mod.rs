@@ -16,6 +16,7 @@ use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::base::time::elapsed;
+use crate::core::model::suggestion::hint;
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::rollout::adopt::{
     AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask, AdoptionWait,
@@ -148,7 +149,7 @@ impl AdoptionExecutor<'_> {
     async fn plan(&self, request: &AdoptionRequest, hold_until: Option<Timestamp>) -> AdoptionOutcome {
         let policies = match self.active_policies(request).await {
             Ok(policies) => policies,
-            Err(error) => return AdoptionOutcome::Refused(error.to_string()),
+            Err(error) => return AdoptionOutcome::Refused(error.message()),
         };
         let plan = |snapshot: &WorkloadSnapshot| {
             let mut plan = plan_adoption(snapshot, &request.values, hold_until);
@@ -175,7 +176,7 @@ impl AdoptionExecutor<'_> {
             match plan(&snapshot) {
                 None => return AdoptionOutcome::NothingToUndo,
                 Some(AdoptionPlan::Refused(why)) => {
-                    return AdoptionOutcome::Refused(format!("{} {why}", request.workload));
+                    return AdoptionOutcome::Refused(hint![format!("{} ", request.workload), why]);
                 }
                 // The policies would mutate the dry run, so it waits until they are suspended.
                 Some(AdoptionPlan::Adoption(adoption)) if !adoption.policies.is_empty() => {
@@ -185,7 +186,7 @@ impl AdoptionExecutor<'_> {
                 Some(AdoptionPlan::NotObserved) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
                 Some(AdoptionPlan::NotObserved) => {
                     let why = format!("the controller of {} has not observed the latest generation", request.workload);
-                    return AdoptionOutcome::Refused(why);
+                    return AdoptionOutcome::Refused(why.into());
                 }
             }
         }
@@ -216,11 +217,11 @@ impl AdoptionExecutor<'_> {
                 Err(error @ ClusterError::Unknown { .. }) if adoption.is_undo => {
                     return AdoptionOutcome::Stuck(error.to_string());
                 }
-                Err(error) => return AdoptionOutcome::Refused(error.to_string()),
-                Ok(WriteOutcome::Refused(why)) => return AdoptionOutcome::Refused(why),
+                Err(error) => return AdoptionOutcome::Refused(error.message()),
+                Ok(WriteOutcome::Refused(why)) => return AdoptionOutcome::Refused(why.into()),
                 Ok(WriteOutcome::Done(object)) if adoption.is_mutated_by_admission(snapshot, write, &object) => {
                     let why = "an admission webhook or policy mutates the template, which would replace every pod";
-                    return AdoptionOutcome::Refused(format!("{}: {why}", request.workload));
+                    return AdoptionOutcome::Refused(format!("{}: {why}", request.workload).into());
                 }
                 Ok(WriteOutcome::Done(_) | WriteOutcome::Retry) => {}
             }
@@ -251,7 +252,7 @@ impl AdoptionExecutor<'_> {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
                     let why = format!("{workload} was updated from its manifest with different values");
-                    return AdoptionOutcome::Refused(why);
+                    return AdoptionOutcome::Refused(why.into());
                 }
                 AdoptionStep::NormalRollout(why) => return normal_rollout(adoption, &snapshot, Some(why)),
                 AdoptionStep::HoldLost => return normal_rollout(adoption, &snapshot, None),
@@ -377,7 +378,7 @@ impl AdoptionExecutor<'_> {
                     *timer += started.elapsed();
                     return Ok(snapshot);
                 }
-                Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", request.workload))),
+                Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", request.workload).into())),
                 Err(ClusterError::Unknown { .. }) if started.elapsed() < timeout() => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }

@@ -3,7 +3,7 @@
 use super::AdoptionExecutor;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::AdmissionRejection;
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::PolicyType;
 use crate::core::rollout::adopt::{AdoptionOutcome, AdoptionRequest, PolicyAction};
@@ -43,28 +43,31 @@ impl AdoptionExecutor<'_> {
         request: &AdoptionRequest,
         adoption: &Adoption,
         outcome: &AdoptionOutcome,
-    ) -> Result<(), String> {
+    ) -> Result<(), Hint> {
         let workload = &request.workload;
         match request.policy_action(adoption, outcome) {
             _ if adoption.policies.is_empty() => Ok(()),
             PolicyAction::KeepSuspended => Ok(()),
             PolicyAction::Remove => {
                 let removed = retry(|| persist::remove_policies(self.cluster, workload)).await;
-                let clear = command("persist clear", workload).to_data();
-                removed
-                    .map(drop)
-                    .map_err(|error| format!("an unused admission policy remains: {error}; to remove it: {clear}"))
+                let clear = command("persist clear", workload);
+                removed.map(drop).map_err(|error| {
+                    hint!["an unused admission policy remains: ", error.message(), "; to remove it: ", clear]
+                })
             }
             PolicyAction::Resume => {
                 let why = match retry(|| self.resume_policies(request, adoption)).await {
                     Ok(Ok(())) => return Ok(()),
-                    Ok(Err(AdmissionRejection(why))) => why,
-                    Err(error) => error.to_string(),
+                    Ok(Err(AdmissionRejection(why))) => why.into(),
+                    Err(error) => error.message(),
                 };
-                let status = command("persist status", workload).to_data();
-                Err(format!(
-                    "the admission policy of {workload} may no longer keep its values: {why}; to check: {status}"
-                ))
+                let status = command("persist status", workload);
+                Err(hint![
+                    format!("the admission policy of {workload} may no longer keep its values: "),
+                    why,
+                    "; to check: ",
+                    status
+                ])
             }
         }
     }

@@ -8,6 +8,7 @@ use crate::cluster::gitops::installed_release;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
@@ -36,14 +37,14 @@ pub enum AdoptionCheck {
     Ready(Box<Adoptable>),
     /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
     LeftOut {
-        reason: Option<String>,
+        reason: Option<Hint>,
         lacks_values: bool,
     },
     /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
     StillHeld,
     /// It cannot be held for this reason, and the deploy finishes its undo all the same.
     Restarted {
-        reason: String,
+        reason: Hint,
         values: ContainerResources,
     },
 }
@@ -70,7 +71,7 @@ impl PreflightRunner<'_> {
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);
         let is_still_held = record.active().is_some_and(Run::may_hold_workload);
         if !has_values && !is_named && !is_still_held {
-            let reason = standing.last_lapse().map(ToString::to_string);
+            let reason = standing.last_lapse().map(|lapse| lapse.to_string().into());
             return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false });
         }
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
@@ -101,11 +102,11 @@ impl PreflightRunner<'_> {
         match checked {
             Err(PreflightFailure::Refused(_)) if is_optional && is_still_held => Ok(AdoptionCheck::StillHeld),
             Err(PreflightFailure::Refused(error)) if is_deploy && standing.is_undoing && record.active().is_none() => {
-                Ok(AdoptionCheck::Restarted { reason: error.to_string(), values: standing.values() })
+                Ok(AdoptionCheck::Restarted { reason: Hint::from(&error), values: standing.values() })
             }
             Err(PreflightFailure::Refused(error)) if is_optional => {
                 let lacks_values = lacks_values || options.verify_startup.is_some();
-                Ok(AdoptionCheck::LeftOut { reason: Some(error.to_string()), lacks_values })
+                Ok(AdoptionCheck::LeftOut { reason: Some(Hint::from(&error)), lacks_values })
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
@@ -165,7 +166,7 @@ impl PreflightRunner<'_> {
         let is_dry_run = true;
         for write in dry_run_writes(&adoption, snapshot) {
             if let Ok(WriteOutcome::Refused(why)) = self.cluster.write(workload, &write, is_dry_run).await {
-                let reason = format!("cannot be prepared for its manifest: {why}");
+                let reason = format!("cannot be prepared for its manifest: {why}").into();
                 let error = AdoptionError::AdoptionRefused { workload: workload.clone(), reason };
                 return Some(PreflightError::Adoption(Box::new(error)));
             }

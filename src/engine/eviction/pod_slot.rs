@@ -17,6 +17,7 @@ use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
 use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::eviction::surge::PodMove;
+use crate::core::model::suggestion::{Suggestion, hint};
 
 /// Backoff after a failed write.
 const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };
@@ -133,7 +134,7 @@ impl PodSlot {
 
     /// The pod's outcome, including for an unfinished eviction.
     pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
-        let not_evicted = |message: &str| PodEvictionOutcome::NotEvicted { message: message.to_owned() };
+        let not_evicted = |message: &str| PodEvictionOutcome::NotEvicted { message: message.into() };
         let unconfirmed = "the withdrawal was not confirmed, so the pod may still be evicted";
         let outcome = match &self.eviction.desired {
             DesiredEviction::Finished(outcome) => outcome.clone(),
@@ -148,8 +149,10 @@ impl PodSlot {
             DesiredEviction::Withdraw { reason, .. } if self.last_event.is_none() => not_evicted(reason),
             DesiredEviction::Withdraw { .. } if mode == Mode::Api => not_evicted(unconfirmed),
             DesiredEviction::Withdraw { .. } => {
-                let command = format!("kubectl delete evictionrequest {} -n {namespace}", self.eviction.request_name);
-                not_evicted(&format!("{unconfirmed}; to withdraw it, run: {command}"))
+                let delete =
+                    Suggestion::kubectl("delete").operand("evictionrequest").operand(&self.eviction.request_name);
+                let message = hint![unconfirmed, "; to withdraw it, run: ", delete.in_namespace(namespace)];
+                PodEvictionOutcome::NotEvicted { message }
             }
         };
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());

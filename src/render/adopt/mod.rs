@@ -15,7 +15,7 @@ use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
 use crate::core::base::level::Level;
-use crate::core::model::suggestion::{Purpose, Suggestion, Verb, command, deploy_command};
+use crate::core::model::suggestion::{Hint, Purpose, Suggestion, Verb, command, deploy_command, hint};
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::record::run::outcome::{Conclusion, RunOutcome};
 use crate::core::rollout::event::Event;
@@ -60,9 +60,9 @@ impl AdoptReporter {
         }
     }
 
-    fn log(&mut self, message: &str) {
-        let line = format!("{}: {}\n", self.workload, text::sanitize(message));
-        self.stderr.write(&text::wrap_paragraphs(&self.flags.add_to(&line), self.columns));
+    fn log(&mut self, message: impl Into<Hint>) {
+        let line = format!("{}: {}\n", self.workload, self.flags.message(message));
+        self.stderr.write(&text::wrap_paragraphs(&line, self.columns));
     }
 
     fn suggest(&mut self, command: Suggestion) {
@@ -83,7 +83,7 @@ impl AdoptReporter {
             return self.log("held until its manifest is applied");
         }
         let left = left.map_or_else(String::new, |left| format!(" ({left})"));
-        self.log(&format!("held until its manifest is applied{by}{left}"));
+        self.log(format!("held until its manifest is applied{by}{left}"));
         if let Some(sync) = sync {
             self.stderr.write(&format!("  to sync now: {sync}\n"));
         }
@@ -91,7 +91,7 @@ impl AdoptReporter {
 
     fn report_result(&mut self, result: &RunResult) {
         if result.outcome != Outcome::Done(Goal::Persisted) {
-            self.shared.lock().reasons.insert(self.workload.clone(), self.flags.add_to(&result_line(result)));
+            self.shared.lock().reasons.insert(self.workload.clone(), result_line(result));
         }
         let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
         // The checks are those of the run's own pods, and would contradict a failure on newer ones.
@@ -112,7 +112,7 @@ impl AdoptReporter {
             Adopted { undo: undo.map(|undo| self.flags.show(undo.clone())), has_kept_pods: result.has_kept_pods };
         self.shared.lock().adopted.insert(self.workload.clone(), adopted);
         for line in lines {
-            self.log(&line);
+            self.log(line);
         }
         let is_released = result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
         if matches!(result.conclusion, Conclusion::Stopped(_)) {
@@ -141,10 +141,10 @@ impl Reporter for AdoptReporter {
     fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
-            Event::Notice { level: Level::Warning, message } => self.log(&format!("Warning: {message}")),
+            Event::Notice { level: Level::Warning, message } => self.log(hint!["Warning: ", message]),
             Event::Notice { level: Level::Caveat, .. } if !self.is_wide => {}
             Event::Notice { level: Level::Caveat, message } => {
-                self.shared.lock().caveats.insert(message.clone());
+                self.shared.lock().caveats.insert(self.flags.message(message));
             }
             Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {

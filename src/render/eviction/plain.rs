@@ -12,12 +12,15 @@ use crate::core::eviction::objects::ResponderView;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::Hint;
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub(crate) struct Plain {
     sink: Sink,
+    flags: ConnectionFlags,
     /// The last event of each pod.
     pods: BTreeMap<PodUid, PodEvent>,
     last_line_at: Option<Timestamp>,
@@ -29,8 +32,8 @@ const WAIT_LOG_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub(crate) const fn new(sink: Sink) -> Self {
-        Self { sink, pods: BTreeMap::new(), last_line_at: None }
+    pub(crate) const fn new(sink: Sink, flags: ConnectionFlags) -> Self {
+        Self { sink, flags, pods: BTreeMap::new(), last_line_at: None }
     }
 
     /// `message` must be sanitized.
@@ -55,16 +58,16 @@ impl Plain {
 }
 
 /// The notice that a rollout shows when it evicts a pod, if the event needs one.
-pub(crate) fn notice(event: &Event) -> Option<String> {
+pub(crate) fn notice(event: &Event) -> Option<Hint> {
     match event {
         // A blocked eviction gets a notice only if a PDB is known to block it.
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
         Event::Pod(pod) if matches!(pod.state, PodState::Responding | PodState::Blocked | PodState::Evicted) => {
-            Some(format!("eviction of {}", pod_message(pod)))
+            Some(format!("eviction of {}", pod_message(pod)).into())
         }
         Event::Notice { message, .. } => Some(message.clone()),
         Event::Result(result) => match &result.stopped {
-            Some(EvictStopReason::Refused { message }) => Some(format!("an eviction failed: {message}")),
+            Some(EvictStopReason::Refused { message }) => Some(format!("an eviction failed: {message}").into()),
             Some(
                 EvictStopReason::Interrupted { .. } | EvictStopReason::TimedOut | EvictStopReason::OffTarget { .. },
             )
@@ -109,9 +112,9 @@ impl Reporter<Event> for Plain {
             Event::Pod(pod) => self.log_pod_change(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),
             Event::Notice { level: Level::Info | Level::Caveat, message } => {
-                self.line(at, "info", &text::sanitize(message));
+                self.line(at, "info", &self.flags.message(message));
             }
-            Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
+            Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &self.flags.message(message)),
             Event::Result(result) => {
                 let headline = super::summary::headline(result);
                 self.line(at, "result", &format!("exit code {}: {headline}", result.exit_code));

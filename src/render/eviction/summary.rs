@@ -142,7 +142,7 @@ fn field(label: &'static str, value: String) -> Line {
 
 fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>, flags: &ConnectionFlags) -> Line {
     let (symbol, style, state) = wording::pod_style(pod.outcome.state());
-    let message = flags.add_to(&text::sanitize(&pod.outcome.message()));
+    let message = flags.message(pod.outcome.message());
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");

@@ -85,7 +85,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
     let mode_message = "no eviction controller responds: switching to drive mode".to_owned();
     let pods = [
         ("db-0", PodEvictionOutcome::Evicted),
-        ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() }),
+        ("web-1", PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".into() }),
     ];
     let result = EvictResult {
         nodes: Vec::new(),
@@ -148,7 +148,7 @@ fn rows_keep_their_order_when_states_change() {
 #[test]
 fn the_log_shows_changes_and_long_waits() {
     let buffer = SharedBuffer::default();
-    let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
+    let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())), ConnectionFlags::default());
     for (at, event) in eviction_events() {
         plain.tick(at);
         plain.event(at, &event);
@@ -209,7 +209,7 @@ fn an_unresponsive_responder_is_reported() {
         0,
         vec![backup, responder(EVICTOR, EVICTOR_PRIORITY, ResponderState::Inactive, "")],
     );
-    let outcome = PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".to_owned() };
+    let outcome = PodEvictionOutcome::NotEvicted { message: "the eviction was withdrawn".into() };
     let result = EvictResult {
         nodes: Vec::new(),
         next: Vec::new(),
@@ -232,7 +232,7 @@ fn an_unresponsive_responder_is_reported() {
     };
     let events = [Event::Started(started), Event::Pod(Box::new(responding)), Event::Result(Box::new(result))];
     let (log_output, summary_output) = (SharedBuffer::default(), SharedBuffer::default());
-    let mut plain = Plain::new(Sink::new(Box::new(log_output.clone())));
+    let mut plain = Plain::new(Sink::new(Box::new(log_output.clone())), ConnectionFlags::default());
     let mut summary = Summary::new(Sink::new(Box::new(summary_output.clone())), false, ConnectionFlags::default());
     let mut tree = Tree::default();
     for (second, event) in [0, 0, 45].into_iter().zip(&events) {
@@ -249,7 +249,7 @@ fn an_unresponsive_responder_is_reported() {
 
 #[rstest::rstest]
 #[case(PodEvictionOutcome::Evicted, "2 pods evicted, 1 still terminating: stopped waiting after --timeout")]
-#[case(PodEvictionOutcome::NotEvicted { message: String::new() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
+#[case(PodEvictionOutcome::NotEvicted { message: "".into() }, "1 of 2 pods evicted, 1 still terminating: the rest withdrawn after --timeout")]
 fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #[case] headline: &str) {
     let Some((_, Event::Result(mut result))) = eviction_events().pop() else { panic!("the result is the last event") };
     result.stopped = Some(EvictStopReason::TimedOut);

@@ -160,8 +160,8 @@ impl LiveView for Tree {
                 let position = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
                 self.pods.insert((position, pod.uid.clone()), pod.as_ref().clone());
             }
-            Event::Mode { message, .. } => self.mode_message = Some(self.flags.add_to(&text::sanitize(message))),
-            Event::Notice { message, .. } => self.notice = Some(self.flags.add_to(&text::sanitize(message))),
+            Event::Mode { message, .. } => self.mode_message = Some(self.flags.message(message)),
+            Event::Notice { message, .. } => self.notice = Some(self.flags.message(message)),
             Event::Result(_) => {}
         }
     }

@@ -217,7 +217,7 @@ impl LiveView for Board {
         }
         for (index, outcome) in &failures[failures.len() - failure_lines..] {
             let flags = self.flags.for_member(started.members[*index].context.as_deref());
-            let details = format!(" {}  {}", padded_name(*index), flags.add_to(&outcome_text(outcome)));
+            let details = format!(" {}  {}", padded_name(*index), flags.message(outcome_text(outcome)));
             lines.push(Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, details));
         }
         lines.push(footer);

@@ -22,6 +22,7 @@ use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams, select_reporter};
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
 use crate::core::rollout::outcome::{Goal, Outcome};
 
@@ -31,9 +32,8 @@ const BUDGET_EXCEEDED: &str = "too many failures: not starting more workloads";
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let terminal_width = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let (flags, is_wide) = (streams.flags.clone(), streams.is_wide);
-    let plain = |sink| Plain::new(sink, flags.clone());
     let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone()).wide(is_wide);
-    select_reporter(mode, streams, Board::new(flags.clone()), plain, Json::new, summary)
+    select_reporter(mode, streams, Board::new(flags.clone()), Plain::new, Json::new, summary)
 }
 
 /// For a fleet whose runs have reported themselves. The JSON lines of such a fleet are only those of its runs, so with
@@ -56,9 +56,9 @@ fn member_name(member: &FleetMember, with_context: bool) -> String {
 }
 
 /// `rolled back: REASON`, or only the outcome if there is no reason.
-fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> String {
+fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> Hint {
     let separator = if reason.is_empty() { "" } else { ": " };
-    text::sanitize(&format!("{}{separator}{reason}", outcome.text())).into_owned()
+    hint![outcome.text(), separator, reason]
 }
 
 /// Whether the pods keep the values that the run's checks have passed.

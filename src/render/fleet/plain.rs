@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::base::level::Level;
+use crate::core::model::suggestion::Hint;
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::{FleetEvent, FleetMember, FleetStarted, MaxFailed};
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
@@ -32,15 +33,15 @@ impl Plain {
         Self { sink, flags, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
     }
 
-    fn log_member(&mut self, at: Timestamp, member: usize, label: &str, message: &str) {
+    fn log_member(&mut self, at: Timestamp, member: usize, label: &str, message: Hint) {
         let name = member_name(&self.members[member], is_multi_context(&self.members));
-        let message = self.flags.for_member(self.members[member].context.as_deref()).add_to(message);
+        let message = self.flags.for_member(self.members[member].context.as_deref()).message(message);
         self.sink.write(&log_line(at, label, &format!("{name}: {message}")));
     }
 
     /// The label and message for a wait. Only two kinds are logged: a wait for a lease, and an API server outage (once
     /// per context). Also updates `disconnected`; `None` means that the member no longer waits.
-    fn wait_line(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
+    fn wait_line(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, Hint)> {
         let is_logged = if let Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. }) = wait {
             let is_first_in_context =
                 self.disconnected.iter().all(|other| self.members[*other].context != self.members[member].context);
@@ -50,11 +51,11 @@ impl Plain {
             self.disconnected.remove(&member);
             matches!(wait?.reason, WaitReason::Lease { .. })
         };
-        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", waits::waiting_for(wait))))
+        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", waits::waiting_for(wait)).into()))
     }
 
     /// The label and message for a run event, if it matters in a log shared by hundreds of workloads.
-    fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
+    fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, Hint)> {
         let steps = &mut self.steps[member];
         steps.apply(event);
         match event {
@@ -62,19 +63,15 @@ impl Plain {
                 let resumed = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
-                Some(("begin", format!("run {}, {pods}, {}{resumed}", started.run, text::sanitize(&changes))))
+                Some(("begin", format!("run {}, {pods}, {}{resumed}", started.run, text::sanitize(&changes)).into()))
             }
             RunEvent::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
                 let line = format!("{}/{} ({share}) passed with {pods}", steps.number(*step), steps.count());
-                steps.contains(*step).then_some(("step", line))
+                steps.contains(*step).then_some(("step", line.into()))
             }
-            RunEvent::RollbackStarted { cause, .. } => {
-                Some(("rollback", text::sanitize(&cause.to_string()).into_owned()))
-            }
-            RunEvent::Notice { level: Level::Warning, message } => {
-                Some(("warning", text::sanitize(message).into_owned()))
-            }
+            RunEvent::RollbackStarted { cause, .. } => Some(("rollback", cause.to_string().into())),
+            RunEvent::Notice { level: Level::Warning, message } => Some(("warning", message.clone())),
             RunEvent::Notice { .. }
             | RunEvent::StepStarted { .. }
             | RunEvent::Pod(_)
@@ -118,10 +115,10 @@ impl Reporter<FleetEvent> for Plain {
             }
             FleetEvent::Run { member, event } => {
                 if let Some((label, message)) = self.run_event_line(*member, event) {
-                    self.log_member(at, *member, label, &message);
+                    self.log_member(at, *member, label, message);
                 }
             }
-            FleetEvent::Ended { member, outcome } => self.log_member(at, *member, "end", &outcome_text(outcome)),
+            FleetEvent::Ended { member, outcome } => self.log_member(at, *member, "end", outcome_text(outcome)),
             FleetEvent::BudgetExceeded => self.sink.write(&log_line(at, "fleet", BUDGET_EXCEEDED)),
             FleetEvent::Notice(message) => self.sink.write(&log_line(at, "fleet", &text::sanitize(message))),
             FleetEvent::Total(_) => {}

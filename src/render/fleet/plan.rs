@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::base::name_list::name_list;
+use crate::core::model::suggestion::Hint;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::rollout::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
@@ -63,7 +64,7 @@ impl PlanTable<'_> {
 
     fn notes(&self, columns: usize) -> Vec<String> {
         let with_flags =
-            |member: &FleetMember, text: &str| self.flags.for_member(member.context.as_deref()).add_to(text);
+            |member: &FleetMember, text: &Hint| self.flags.for_member(member.context.as_deref()).message(text);
         let is_multi_context = self.differs(|member| &member.context);
         let mut explained = self.items.iter().filter(|item| !item.outcome.reason.is_empty()).collect::<Vec<_>>();
         explained.sort_by_key(|item| !is_refused(item));

@@ -118,7 +118,7 @@ impl Summary {
     fn reasons(&self, totals: &FleetTotals, is_multi_context: bool) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<String>)>::new();
         for FleetItem { member, outcome } in totals.items.iter().filter(|item| !item.outcome.reason.is_empty()) {
-            let reason = self.flags.for_member(member.context.as_deref()).add_to(&outcome_text(outcome));
+            let reason = self.flags.for_member(member.context.as_deref()).message(outcome_text(outcome));
             let name = member_name(member, is_multi_context);
             match groups.iter_mut().find(|(known, _)| *known == reason) {
                 Some((_, names)) => names.push(name),

@@ -83,7 +83,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
 fn header(view: &PlanView<'_>, page: &mut Page) {
     let PlanView { context, spec, preflight, .. } = view;
     let (plan, workload, revision) = (&preflight.plan, &preflight.workload.reference, spec.revision());
-    page.messages("context", context);
+    page.messages("context", *context);
     page.field("namespace", &text::sanitize(&workload.namespace));
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("revision", revision.short());
@@ -336,7 +336,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     errors.extend(preflight.safety.errors(&preflight.record, spec));
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
-    page.messages("blocked", errors);
+    page.messages("blocked", &errors);
     page.messages("note", preflight.side_effect_warnings(spec));
     page.messages("rollback", preflight.rollback_warning());
 }

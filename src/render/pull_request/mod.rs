@@ -5,6 +5,7 @@
 //! several workloads appears only once. A word that a forge could read as markup, a mention, a link or a quick action
 //! is shown as code. For example, `@all` in a message from the cluster notifies nobody.
 
+mod advice;
 mod namespaces;
 pub(crate) mod plan;
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::advice::{advice, details_command};
 use super::namespaces::Namespaces;
 use super::{BUDGET, Section, ValueRow, changed_requests, code, document, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -19,6 +21,7 @@ use crate::core::record::standing::lowered;
 use crate::core::record::stored_text::commits::explanation_in;
 use crate::core::review::{Decision, MAX_FIELDS, Review};
 use crate::core::status::report::{Prices, RequestsChange};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
 use crate::render::rollout::caveats::Detail;
@@ -33,19 +36,11 @@ pub(crate) struct PlannedRun<'a> {
     pub report: PreflightReport,
 }
 
-const ADVICE: &str =
-    "\nTo undo them, run `kubectl kapr rollback TYPE/NAME -n NAMESPACE`; after a merge, also `commit` and `adopt`.\n";
-const BRANCH_ADVICE: &str = "\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
-    `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
-    A merge without `kubectl kapr adopt` waits for no canary";
-
-const BRANCH_DETAILS: &str = "kubectl kapr plan -n NAMESPACE --from git --history 14d -o markdown";
-const FILE_DETAILS: &str = "kubectl kapr plan NAMESPACE/TYPE/NAME… -f FILE --history 14d -o markdown";
-
 /// A shorter history cannot show that a nightly peak recurs.
 const MIN_HISTORY: Duration = Duration::from_hours(48);
 
 struct Text {
+    flags: ConnectionFlags,
     workloads: usize,
     change: RequestsChange,
     /// Of one pod of each `CronJob`. It runs only at times, so it has no monthly cost.
@@ -69,18 +64,21 @@ struct Text {
 pub(crate) fn markdown(
     branches: &[BranchReview],
     plans: &[PlannedRun<'_>],
-    problems: &[String],
-    warnings: &[String],
+    problems: &[Hint],
+    warnings: &[Hint],
     prices: Option<&Prices>,
+    flags: &ConnectionFlags,
 ) -> String {
+    let flags = flags.only_context();
     let mut text = Text {
+        flags: flags.clone(),
         workloads: 0,
         change: RequestsChange::default(),
         job_change: RequestsChange::default(),
         refusals: Section::list("Refused"),
         risks: Section::list("Risks"),
         added_pods: Some(0),
-        values: Section { afterword: advice(branches), ..Section::amounts() },
+        values: Section { afterword: advice(branches, &flags), ..Section::amounts() },
         namespaces: Namespaces::default(),
         decisions: Section::list("Decisions"),
         outcomes: Section::list("Canary"),
@@ -95,8 +93,8 @@ pub(crate) fn markdown(
         },
         notes: Section::folded("Notes"),
     };
-    text.refusals.add("The plan", problems);
-    text.risks.add("The plan", warnings);
+    text.refusals.add("The plan", flags.messages(problems));
+    text.risks.add("The plan", flags.messages(warnings));
     for branch in branches {
         text.add_branch(branch, plans, !problems.is_empty());
     }
@@ -111,24 +109,7 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
-    text.into_document(prices, if branches.is_empty() { FILE_DETAILS } else { BRANCH_DETAILS })
-}
-
-fn advice(branches: &[BranchReview]) -> String {
-    if branches.is_empty() {
-        return ADVICE.to_owned();
-    }
-
-    let objects = branches.iter().flat_map(|branch| &branch.objects);
-    let effects = objects.filter_map(|(_, review)| review.new_pods()).collect::<Vec<_>>();
-    let restarts = if !effects.contains(&NewPods::Replaced) {
-        ""
-    } else if effects.iter().all(|effect| *effect == NewPods::Replaced) {
-        ", and replaces the pods"
-    } else {
-        ", and replaces the pods unless this text says otherwise"
-    };
-    format!("{ADVICE}{BRANCH_ADVICE}{restarts}.\n")
+    text.into_document(prices, &flags.message(details_command(branches)))
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -152,6 +133,7 @@ impl Text {
             reasons,
             checks,
             notes,
+            ..
         } = self;
         let autoscaling = match added_pods {
             Some(0) => String::new(),
@@ -177,7 +159,7 @@ impl Text {
 
     fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>], has_problems: bool) {
         let context = branch.context.as_deref();
-        self.risks.add("The branch", &branch.warnings);
+        self.risks.add("The branch", self.flags.messages(&branch.warnings));
         for (object, review) in &branch.objects {
             // Only an object of the selection has values, and it needs no file to tell it apart.
             let label = if review.after.is_empty() { branch.name_of(object) } else { branch.label_of(object) };
@@ -269,17 +251,18 @@ impl Text {
     fn add_decision(&mut self, name: &str, review: &Review) {
         match &review.decision {
             Decision::NeedsCanary(Unvalidated::New(_)) | Decision::Validated => {}
-            Decision::Refused(objection) => self.refusals.add(name, [objection]),
+            Decision::Refused(objection) => self.refusals.add(name, [self.flags.message(objection.message())]),
             Decision::CannotBeTested(_) => self.decisions.add(name, ["no canary can test this change"]),
-            unusual => self.decisions.add(name, [unusual]),
+            unusual => self.decisions.add(name, [self.flags.message(unusual.message())]),
         }
         self.add_new_pods(name, review);
-        self.risks.add(name, review.caveats());
+        self.risks.add(name, self.flags.messages(review.caveats()));
     }
 
     fn add_new_pods(&mut self, name: &str, review: &Review) {
         let Some(new_pods) = review.new_pods() else { return };
         let fields = name_list(review.other_change_names(), MAX_FIELDS);
+        let effect = self.flags.message(new_pods.message());
         match (new_pods, review.needs_new_pods()) {
             (NewPods::Replaced, false) => {}
             (NewPods::Replaced, true) if fields.is_empty() => {
@@ -289,11 +272,11 @@ impl Text {
                 self.risks.add(name, [format!("the merge restarts its pods, because it changes {fields}")]);
             }
             _ if !new_pods.has_pods() => {
-                self.decisions.add(name, [format!("the merge reaches no running pod: {new_pods}")]);
+                self.decisions.add(name, [format!("the merge reaches no running pod: {effect}")]);
             }
-            (_, true) if fields.is_empty() => self.risks.add(name, [new_pods]),
-            (_, true) => self.risks.add(name, [format!("the branch also changes {fields}, and {new_pods}")]),
-            (_, false) => self.decisions.add(name, [format!("without the canary and `adopt`, {new_pods}")]),
+            (_, true) if fields.is_empty() => self.risks.add(name, [effect]),
+            (_, true) => self.risks.add(name, [format!("the branch also changes {fields}, and {effect}")]),
+            (_, false) => self.decisions.add(name, [format!("without the canary and `adopt`, {effect}")]),
         }
     }
 
@@ -361,7 +344,7 @@ impl Text {
         // The decision has the gate's own refusal.
         let errors =
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
-        self.refusals.add(name, errors);
+        self.refusals.add(name, errors.map(|error| self.flags.message(&error)));
         self.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
         if report.usage_history.iter().all(|history| history.span < MIN_HISTORY)
             && !lowered(spec.recommendation.containers(), [&report.workload.template]).is_empty()
@@ -374,7 +357,7 @@ impl Text {
         self.risks.add(name, report.too_large_warning(spec));
         self.risks.add(name, report.shortages());
         self.risks.add(name, pod_messages(&report.plan));
-        self.risks.add(name, report.side_effect_warnings(spec));
+        self.risks.add(name, self.flags.messages(report.side_effect_warnings(spec)));
         self.notes.add(name, report.rollback_warning());
         self.add_history_warnings(name, report);
         self.notes.add(name, &report.input_warnings);

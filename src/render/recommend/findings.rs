@@ -8,6 +8,7 @@ use super::{RecommendView, flags, sidecars};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::new_pods::NewPods;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::recommend::{Inclusion, NoteKind, WorkloadRecommendation};
 use crate::render::term::page::Page;
 use crate::render::term::text::plural;
@@ -49,9 +50,11 @@ pub(super) fn line(view: &RecommendView, names: &str, message: &str) -> String {
 }
 
 pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
-    let each = |messages: fn(&WorkloadRecommendation) -> Vec<String>| {
+    let each = |messages: fn(&WorkloadRecommendation) -> Vec<Hint>| {
         view.workloads.iter().flat_map(move |workload| {
-            messages(workload).into_iter().map(|message| line(view, &view.workload_name(workload), &message))
+            messages(workload)
+                .into_iter()
+                .map(|message| line(view, &view.workload_name(workload), &view.flags.message(message)))
         })
     };
     let manual = view.workloads.iter().filter(|workload| !manual_steps(workload).is_empty()).count();
@@ -77,11 +80,11 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
 }
 
 /// What `--all-values` does with the marked values.
-pub(super) fn new_pods(workload: &WorkloadRecommendation) -> Option<String> {
+pub(super) fn new_pods(workload: &WorkloadRecommendation) -> Option<Hint> {
     if workload.inclusion == Inclusion::NextCycle {
-        return Some("left for the next cycle, so that the other values keep their canary".to_owned());
+        return Some("left for the next cycle, so that the other values keep their canary".into());
     }
-    workload.without_canary().map(|effect| format!("no canary; {effect}"))
+    workload.without_canary().map(|effect| hint!["no canary; ", effect.message()])
 }
 
 fn add_new_pods(view: &RecommendView, has_details: bool, page: &mut Page) {
@@ -91,7 +94,7 @@ fn add_new_pods(view: &RecommendView, has_details: bool, page: &mut Page) {
             if let Some(message) = new_pods(workload)
                 && workload.without_canary().is_some_and(NewPods::replaces_pods) == replaces_pods
             {
-                messages.add(&view.workload_name(workload), message);
+                messages.add(&view.workload_name(workload), view.flags.message(message));
             }
         }
         page.messages(marker, messages.lines(view, has_details));
@@ -102,7 +105,7 @@ fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
     let mut by_kind = BTreeMap::<NoteKind, Messages>::new();
     for workload in &view.workloads {
         for note in view.notes(workload) {
-            by_kind.entry(note.kind).or_default().add(&view.workload_name(workload), note.text);
+            by_kind.entry(note.kind).or_default().add(&view.workload_name(workload), view.flags.message(note.text));
         }
     }
     let mut lines = view.notes.clone();
@@ -166,14 +169,14 @@ pub(super) fn chart_caveat(view: &RecommendView) -> Option<String> {
         .then(|| "a chart may only offer a percentage: then patch its HPA, or replace it with your own".to_owned())
 }
 
-pub(super) fn risks(workload: &WorkloadRecommendation) -> Vec<String> {
+pub(super) fn risks(workload: &WorkloadRecommendation) -> Vec<Hint> {
     let containers = workload.containers.iter().chain(workload.sidecars.iter().map(|one| &one.container));
-    let risks = containers.flat_map(|one| one.risks.iter().map(|risk| format!("container {} {risk}", one.name)));
+    let risks = containers.flat_map(|one| one.risks.iter().map(|risk| format!("container {} {risk}", one.name).into()));
     risks.chain(workload.next_steps().cloned()).collect()
 }
 
 /// How often each container has exceeded a memory request that no longer equals its limit.
-pub(super) fn overcommitted(workload: &WorkloadRecommendation) -> Vec<String> {
+pub(super) fn overcommitted(workload: &WorkloadRecommendation) -> Vec<Hint> {
     let key = ResourceKey::RequestsMemory;
     let lines = workload.containers.iter().filter_map(|container| {
         let share = match container.overcommit?.above_request_permille {
@@ -182,24 +185,24 @@ pub(super) fn overcommitted(workload: &WorkloadRecommendation) -> Vec<String> {
             Some(permille) => format!("up to {}.{}%", permille / 10, permille % 10),
         };
         let request = key.display(container.after().get(key)?);
-        Some(format!("container {} was above {key} {request} for {share} of the time", container.name))
+        Some(format!("container {} was above {key} {request} for {share} of the time", container.name).into())
     });
     lines.collect()
 }
 
 /// How to set the values that have a marker.
-pub(super) fn manual_steps(workload: &WorkloadRecommendation) -> Vec<String> {
+pub(super) fn manual_steps(workload: &WorkloadRecommendation) -> Vec<Hint> {
     if workload.inclusion != Inclusion::ByHand {
         return Vec::new();
     }
     let others = workload.containers.iter().filter_map(|container| container.not_resizable.as_ref());
     let mut steps = others
-        .map(|other| format!("not resizable in place, because {}: {}", other.reason, other.set_with))
+        .map(|other| hint![format!("not resizable in place, because {}: ", other.reason), &other.set_with])
         .collect::<Vec<_>>();
     if let Some(owner) = &workload.owner
         && workload.recommendation().is_some()
     {
-        steps.push(format!("a rollout can try the values, but only {owner} keeps them"));
+        steps.push(format!("a rollout can try the values, but only {owner} keeps them").into());
     }
     steps
 }

@@ -2,9 +2,11 @@
 
 use super::{KEYS, RecommendView, balance, findings, flags, marker, nodes, rules, sidecars, totals};
 use crate::core::recommend::WorkloadRecommendation;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
+    let context = view.flags.only_context();
     let mut risks = Section::list("Risks");
     let mut untested = Section::list("Without a canary");
     untested.add("In total", totals::without_canary(view));
@@ -16,19 +18,19 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
     notes.add("In total", totals::manual(view).iter().chain(&view.notes).chain(&balance::percentiles(view)));
     for workload in &view.workloads {
         let name = &code(&view.workload_name(workload));
-        add_values(workload, name, &mut values);
-        risks.add(name, findings::risks(workload));
-        untested.add(name, workload.without_canary());
-        evictable.add(name, findings::overcommitted(workload));
+        add_values(workload, name, &context, &mut values);
+        risks.add(name, context.messages(findings::risks(workload)));
+        untested.add(name, workload.without_canary().map(|effect| context.message(effect.message())));
+        evictable.add(name, context.messages(findings::overcommitted(workload)));
         for replacement in &workload.alternatives.hpa_targets {
             let step = [prose(&rules::replacement_text(replacement)), code(&rules::replacement_fields(replacement))];
             targets.row(&[name, &step.join(" ")]);
         }
         skipped.add(name, &workload.skipped);
-        notes.add(name, findings::manual_steps(workload));
+        notes.add(name, context.messages(findings::manual_steps(workload)));
         for note in view.notes(workload) {
             let section = if note.kind.is_risk() { &mut risks } else { &mut notes };
-            section.add(name, [note.text]);
+            section.add(name, [context.message(note.text)]);
         }
     }
     if let Some(caveat) = findings::chart_caveat(view) {
@@ -42,11 +44,12 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
     document(headline(view), &sections.collect::<Vec<_>>())
 }
 
-fn add_values(workload: &WorkloadRecommendation, name: &str, values: &mut Section) {
+fn add_values(workload: &WorkloadRecommendation, name: &str, context: &ConnectionFlags, values: &mut Section) {
     for container in &workload.containers {
         for key in KEYS.into_iter().filter(|key| container.changes().get(*key).is_some()) {
             let usage = container.usage;
-            let remark = findings::new_pods(workload).unwrap_or_else(|| "manual, see the notes".to_owned());
+            let remark =
+                context.message(findings::new_pods(workload).unwrap_or_else(|| "manual, see the notes".into()));
             let remark =
                 if marker(workload, container, key).is_empty() { String::new() } else { format!(" ({remark})") };
             values.value(&ValueRow {

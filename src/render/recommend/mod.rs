@@ -116,8 +116,9 @@ impl RecommendView {
         notes
     }
 
+    /// For JSON and YAML.
     fn note_texts(&self, workload: &WorkloadRecommendation) -> Vec<String> {
-        self.notes(workload).into_iter().map(|note| note.text).collect()
+        self.notes(workload).into_iter().map(|note| note.text.to_data()).collect()
     }
 }
 
@@ -316,14 +317,14 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
         for container in workload.containers.iter().filter(|container| container.not_resizable.is_some()) {
             lines.extend(reasons(container, |_| "").map(|(_, reason)| format!("{}: {reason}", container.name)));
         }
-        lines.push(format!("no canary; {effect}"));
+        lines.push(format!("no canary; {}", effect.message().to_data()));
     }
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
         let in_place = reasons(container, |key| marker(workload, container, key))
             .filter(|(key, _)| container.changes().get(*key) == container.recommended.get(*key));
         lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }
-    lines.extend(findings::overcommitted(workload));
+    lines.extend(findings::overcommitted(workload).iter().map(Hint::to_data));
     lines.extend(view.note_texts(workload));
     lines.extend(view.notes.iter().cloned());
     lines.iter().map(|line| sanitize(line).into_owned()).collect()

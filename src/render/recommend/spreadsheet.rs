@@ -3,6 +3,7 @@
 use super::{RecommendView, findings, sidecars};
 use crate::core::model::recommendation::sheet_columns::{NAME_COLUMNS, kind_cell};
 use crate::core::model::resources::Resources;
+use crate::core::model::suggestion::Hint;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::spreadsheet::{ContainerCells, amount_titles, table};
 
@@ -30,11 +31,13 @@ fn rows(view: &RecommendView, workload: &WorkloadRecommendation) -> Vec<Vec<Stri
         let new = in_file.as_ref().and_then(|one| one.containers().get(name)).copied().unwrap_or_default();
 
         let mut notes = Vec::from_iter(workload.skipped.as_ref().map(|reason| format!("skipped: {reason}")));
-        notes.extend(findings::new_pods(workload));
-        notes.extend(findings::manual_steps(workload));
+        notes.extend(findings::new_pods(workload).iter().map(Hint::to_data));
+        notes.extend(findings::manual_steps(workload).iter().map(Hint::to_data));
         notes.extend(examined.iter().flat_map(|container| &container.risks).map(|risk| format!("at risk: it {risk}")));
         notes.extend(sidecar.into_iter().flat_map(sidecars::annotation_lines));
-        notes.extend(view.notes(workload).into_iter().filter(|note| note.kind.is_serious()).map(|note| note.text));
+        notes.extend(
+            view.notes(workload).into_iter().filter(|note| note.kind.is_serious()).map(|note| note.text.to_data()),
+        );
 
         let names = [&subject.namespace, &kind, &subject.name, name, &workload.pods.to_string()].map(String::clone);
         let amounts = ContainerCells { current: *current, used: used.requests, new: Some(new) }.cells();

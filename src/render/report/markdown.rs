@@ -8,10 +8,11 @@ use super::figures::Figure;
 use super::section::Section;
 use super::wording::{Advice, Format};
 use crate::core::status::report::Report;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::plural;
 
-pub(crate) fn markdown(report: &Report) -> String {
-    let page = Page::new(report, Format::Markdown);
+pub(crate) fn markdown(report: &Report, flags: &ConnectionFlags) -> String {
+    let page = Page::new(report, Format::Markdown, flags);
     let mut out = format!("## {}\n\n{}\n\n", page.title, page.summary);
     let rows = page.figures.iter().map(|Figure { name, before, after, difference, percent_change, .. }| {
         [(*name).to_owned(), before.clone(), after.clone(), format!("{difference} {percent_change}")]

@@ -28,6 +28,7 @@ use self::section::Section;
 pub(crate) use self::wording::code_span;
 use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
 use crate::core::status::report::{Report, ReportScope, RunEffect, Totals};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::plural;
 
 const STYLE: &str = include_str!("../../../templates/report/style.css");
@@ -67,7 +68,7 @@ struct Group<'a> {
 }
 
 impl Page {
-    fn new(report: &Report, format: Format) -> Self {
+    fn new(report: &Report, format: Format, flags: &ConnectionFlags) -> Self {
         let totals = report.totals();
         let figures = [Figure::cpu(&totals.change), Figure::memory(&totals.change)];
         let unread = report.unread.iter().map(|(workload, error)| {
@@ -82,9 +83,14 @@ impl Page {
             context: report.context.as_deref().map(sanitized),
             title: format.title(report),
             summary: of_runs.into_iter().chain(of_releases).collect::<Vec<_>>().join(" "),
-            releases: releases::sections(&report.releases, format),
+            releases: releases::sections(&report.releases, format, flags),
             is_single_workload: report.scope == ReportScope::Workload,
-            sections: report.runs.iter().enumerate().map(|(id, run)| Section::new(id, run, report, format)).collect(),
+            sections: report
+                .runs
+                .iter()
+                .enumerate()
+                .map(|(id, run)| Section::new(id, run, report, format, flags))
+                .collect(),
             has_prices: report.prices.is_some(),
             figures: if totals.changed == 0 { Vec::new() } else { figures.into() },
             cost_change: cost_change(report.prices.as_ref(), &totals.change),
@@ -112,8 +118,8 @@ impl Page {
 }
 
 /// Renders the HTML report.
-pub(crate) fn html(report: &Report) -> Result<String, askama::Error> {
-    Page::new(report, Format::Plain).render()
+pub(crate) fn html(report: &Report, flags: &ConnectionFlags) -> Result<String, askama::Error> {
+    Page::new(report, Format::Plain, flags).render()
 }
 
 /// The Content-Security-Policy. It allows only the inline style and script, so nothing loads and injected markup is

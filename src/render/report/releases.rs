@@ -2,8 +2,8 @@
 
 use super::section::verdict_text;
 use super::wording::{Format, count_with_verb};
-use crate::core::model::suggestion::Suggestion;
 use crate::core::status::report::ReleaseReport;
+use crate::render::connection_flags::ConnectionFlags;
 
 pub(super) struct ReleaseSection {
     pub name: String,
@@ -12,12 +12,12 @@ pub(super) struct ReleaseSection {
 }
 
 /// Those that need attention come first.
-pub(super) fn sections(releases: &[ReleaseReport], format: Format) -> Vec<ReleaseSection> {
+pub(super) fn sections(releases: &[ReleaseReport], format: Format, flags: &ConnectionFlags) -> Vec<ReleaseSection> {
     let (troubled, others) = releases.iter().partition::<Vec<_>, _>(|release| release.follow_up.needs_attention());
     let sections = troubled.into_iter().chain(others).map(|ReleaseReport { workload, follow_up }| ReleaseSection {
         name: format!("{} in {}", format.quote(&workload.to_string()), format.quote(&workload.namespace)),
         verdicts: follow_up.values.iter().map(|value| verdict_text(value, format)).collect(),
-        undo: follow_up.undo.as_ref().map(Suggestion::to_data),
+        undo: follow_up.undo.clone().map(|undo| flags.message(undo)),
     });
     sections.collect()
 }

@@ -14,6 +14,7 @@ use crate::core::status::history::HistoryEntry;
 use crate::core::status::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
 };
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::checks;
 use crate::render::rollout::wording::{outcome_label, preempted_summary};
@@ -97,7 +98,13 @@ pub(crate) struct OtherRunRow {
 }
 
 impl Section {
-    pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, format: Format) -> Self {
+    pub(crate) fn new(
+        id: usize,
+        run_report: &RunReport,
+        report: &Report,
+        format: Format,
+        flags: &ConnectionFlags,
+    ) -> Self {
         let alarm = run_report.final_check.as_ref().and_then(FinalCheck::alarm);
         let alarm = alarm.map(|problem| format.quote(&problem.to_string()));
         // Any problem gets the "Needs attention" badge of an incomplete rollback.
@@ -147,8 +154,8 @@ impl Section {
                 ReportPods::Counted(_) => Vec::new(),
             },
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
-            next_step: if needs_attention { None } else { format.next_step(run_report) },
-            undo: undo_advice(run_report),
+            next_step: if needs_attention { None } else { format.next_step(run_report, flags) },
+            undo: undo_advice(run_report, flags),
             metadata: metadata(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),
         }

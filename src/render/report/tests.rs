@@ -142,7 +142,7 @@ fn hostile_reports() -> Vec<Report> {
 #[test]
 fn untrusted_text_is_escaped_in_html() {
     for report in hostile_reports() {
-        let page = html(&report).unwrap();
+        let page = html(&report, &ConnectionFlags::default()).unwrap();
         // The only script element is the page's own.
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.scope);
         assert!(page.contains("&#60;script&#62;alert(1)"), "the escaped text must appear in the page");
@@ -157,7 +157,7 @@ fn untrusted_text_is_escaped_in_html() {
 #[test]
 fn hostile_text_is_code_in_markdown() {
     for report in hostile_reports() {
-        let text = markdown(&report);
+        let text = markdown(&report, &ConnectionFlags::default());
         // `HOSTILE_TEXT` contains single backticks, so its code spans are fenced with two.
         let fence = "``";
         assert_eq!(text.matches(fence).count() % 2, 0);
@@ -175,7 +175,7 @@ fn hostile_text_is_code_in_markdown() {
 fn the_page_loads_no_external_resources() {
     let builder = analyzed_run("web-0", "cpu-throttling");
     for scope in [ReportScope::Workload, ReportScope::AllNamespaces] {
-        let page = html(&report(&builder, "web", scope)).unwrap();
+        let page = html(&report(&builder, "web", scope), &ConnectionFlags::default()).unwrap();
         for fragment in
             ["http:", "https:", "src=", "url(", "@import", "<link", "<iframe", "style=", "onclick", "fetch("]
         {
@@ -201,7 +201,7 @@ fn markdown_of_a_validated_run() {
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     let mut report = report(&builder, "payments", ReportScope::Workload);
     report.unread.clear();
-    insta::assert_snapshot!(markdown(&report));
+    insta::assert_snapshot!(markdown(&report, &ConnectionFlags::default()));
 }
 
 #[test]
@@ -222,6 +222,6 @@ fn only_a_reversible_run_is_promised_a_full_rollback(#[case] allow_one_way: bool
     let mut builder = analyzed_run("web", "cpu-throttling");
     builder.record.run.as_mut().unwrap().started.policy.allow_one_way = allow_one_way;
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-    let text = markdown(&report(&builder, "web", ReportScope::Workload));
+    let text = markdown(&report(&builder, "web", ReportScope::Workload), &ConnectionFlags::default());
     assert!(text.contains(want), "{text}");
 }

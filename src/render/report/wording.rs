@@ -15,6 +15,7 @@ use crate::core::status::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
 };
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{self, join_with_and, plural};
 
 /// A sentence and its optional command.
@@ -24,8 +25,8 @@ pub(crate) struct Advice {
 }
 
 impl Advice {
-    fn new(text: &str, command: Option<&str>) -> Self {
-        Self { text: text.to_owned(), command: command.map(sanitized) }
+    fn new(text: &str, command: Option<String>) -> Self {
+        Self { text: text.to_owned(), command }
     }
 }
 
@@ -301,7 +302,7 @@ impl Format {
     }
 
     /// Whether new pods get the values, and the next step.
-    pub(crate) fn next_step(self, run: &RunReport) -> Option<Advice> {
+    pub(crate) fn next_step(self, run: &RunReport, flags: &ConnectionFlags) -> Option<Advice> {
         let of_new_pods = match &run.new_pods {
             NewPodValues::NotApplicable => String::new(),
             NewPodValues::NotKnown => "It is unknown whether new pods get these values.".to_owned(),
@@ -332,7 +333,7 @@ impl Format {
             _ if run.keep_command().is_some() => "To keep the new values:",
             _ => "The next step:",
         };
-        Some(Advice::new(format!("{of_new_pods} {lead}").trim_start(), Some(&command.to_data())))
+        Some(Advice::new(format!("{of_new_pods} {lead}").trim_start(), Some(flags.message(command.clone()))))
     }
 
     /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.
@@ -375,19 +376,22 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
     })
 }
 
-pub(crate) fn undo_advice(run: &RunReport) -> Advice {
+pub(crate) fn undo_advice(run: &RunReport, flags: &ConnectionFlags) -> Advice {
     if let Some(undo) = run.follow_up.as_ref().and_then(|follow_up| follow_up.undo.as_ref())
         && run.needs_attention()
     {
-        return Advice::new("To restore the values that need attention:", Some(&undo.to_data()));
+        return Advice::new("To restore the values that need attention:", Some(flags.message(undo.clone())));
     }
     let text = match &run.undo {
         RollbackOption::Command(command) if run.history_entry.summary.started.policy.allow_one_way => {
             let text = "To restore the values from before this run, except any one-way change, which needs new pods:";
-            return Advice::new(text, Some(command));
+            return Advice::new(text, Some(flags.message((**command).clone())));
         }
         RollbackOption::Command(command) => {
-            return Advice::new("To restore every pod's values from before this run:", Some(command));
+            return Advice::new(
+                "To restore every pod's values from before this run:",
+                Some(flags.message((**command).clone())),
+            );
         }
         RollbackOption::Nothing => "There is nothing to undo: the old values are back.",
         RollbackOption::LaterRun(later) => &format!("Only the last run (run {later}) can be undone."),

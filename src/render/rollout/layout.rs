@@ -219,7 +219,7 @@ impl RunViewModel {
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &message, width, max_lines));
             // Show the end condition once half of the timeout has elapsed.
             if waits::is_late(waiting, now) {
-                let condition = self.flags.add_to(&format!("  {}", waits::waiting_until(waiting)));
+                let condition = format!("  {}", waits::waiting_until(waiting));
                 lines.push(Line::new().with(TextStyle::Plain, condition));
             }
         } else {

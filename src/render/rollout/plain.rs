@@ -21,12 +21,14 @@ use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::analysis::measurement;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::waits;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub(crate) struct Plain {
     sink: Sink,
+    flags: ConnectionFlags,
     view: RunViewModel,
     /// The latest state of the pods that changed since the last pod line.
     batch: BTreeMap<Box<str>, PodEvent>,
@@ -49,9 +51,10 @@ const FIGURES_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 const MAX_NAMES: usize = 5;
 
 impl Plain {
-    pub(crate) fn new(sink: Sink) -> Self {
+    pub(crate) fn new(sink: Sink, flags: ConnectionFlags) -> Self {
         Self {
             sink,
+            flags,
             view: RunViewModel::default(),
             batch: BTreeMap::new(),
             batch_since: None,
@@ -223,7 +226,7 @@ impl Plain {
                     Level::Info | Level::Caveat => "info",
                     Level::Warning => "warning",
                 };
-                self.write_line(at, label, &text::sanitize(message));
+                self.write_line(at, label, &self.flags.message(message));
             }
             Event::Result(result) => self.write_result(at, result),
             Event::Figures { figures, .. } => self.write_figures(at, figures),

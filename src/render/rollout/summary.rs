@@ -91,7 +91,7 @@ impl Summary {
 
     fn full_lines(&self, at: Timestamp, result: &RunResult) -> Vec<Line> {
         let mut lines = self.headline_and_notes(result);
-        lines.extend(checks::startup_warning(result).map(|warning| self.note(&format!("Warning: {warning}."))));
+        lines.extend(checks::startup_warning(result).map(|warning| Self::note(&format!("Warning: {warning}."))));
         lines.push(Line::new());
 
         let is_in_headline = self.detail != Detail::Full
@@ -134,12 +134,12 @@ impl Summary {
         let notes = notes
             .chain(checks::unchecked_harm_note(result))
             .chain(wording::final_notes(result))
-            .map(|message| self.note(&message));
+            .map(|message| Self::note(&message));
         std::iter::once(self.outcome_line(result)).chain(notes).collect()
     }
 
-    fn note(&self, message: &str) -> Line {
-        Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, self.flags.add_to(message))
+    fn note(message: &str) -> Line {
+        Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message.to_owned())
     }
 
     fn checks(&self, result: &RunResult) -> Vec<String> {
@@ -175,7 +175,7 @@ impl Summary {
         if let Some((_, started)) = &self.started {
             message.push_str(&wording::uncovered_suffix(result, &started.steps, started.eligible));
         }
-        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, self.flags.add_to(&message))
+        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
     }
 
     fn run_summary(&self, at: Timestamp, result: &RunResult) -> String {

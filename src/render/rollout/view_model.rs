@@ -171,7 +171,7 @@ impl RunViewModel {
             }
             Event::RollbackStarted { cause, pods } => self.start_rollback(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
-            Event::Notice { level, message } => self.add_notice(*level, self.flags.add_to(&text::sanitize(message))),
+            Event::Notice { level, message } => self.add_notice(*level, self.flags.message(message)),
             Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
         self.shown.apply(event);

@@ -155,7 +155,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         page.field("held", effect);
     }
     if let Stage::RollingBack { cause, .. } = &run.stage {
-        page.messages("cause", [cause]);
+        page.messages("cause", [cause.to_string()]);
     }
 }
 
@@ -170,7 +170,7 @@ fn result_fields(status: &Status, page: &mut Page) {
             _ => result.contradiction.as_ref() != Some(problem),
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
-            page.messages("warning", [problem]);
+            page.messages("warning", [problem.to_string()]);
         }
     }
 }
@@ -182,7 +182,7 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
         page.messages("warning", [format!("when their run started, these values could not be kept: {objection}")]);
     }
     if let Some(refusal) = &status.adoption_refusal {
-        page.messages("note", [format!("cannot be adopted now: {refusal}")]);
+        page.messages("note", [hint!["cannot be adopted now: ", refusal]]);
     }
     if status.record.run.as_ref().and_then(Run::outcome).is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));

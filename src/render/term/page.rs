@@ -37,9 +37,8 @@ impl Page {
     }
 
     /// Messages of `core` under one label. They need not be sanitized.
-    pub(crate) fn messages(&mut self, name: &str, messages: impl IntoIterator<Item = impl Display>) {
-        let messages = messages.into_iter().map(|message| self.flags.add_to(&text::sanitize(&message.to_string())));
-        self.fields(name, &messages.collect::<Vec<_>>());
+    pub(crate) fn messages(&mut self, name: &str, messages: impl IntoIterator<Item = impl Into<Hint>>) {
+        self.fields(name, &self.flags.messages(messages));
     }
 
     pub(crate) const fn line_width(&self) -> usize {

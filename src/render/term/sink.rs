@@ -2,26 +2,17 @@
 
 use std::io::{self, Write};
 
-use crate::render::connection_flags::ConnectionFlags;
-
 /// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
 pub(crate) struct Sink {
     writer: Box<dyn Write + Send>,
     /// Further writes are dropped.
     closed: bool,
     error: Option<io::Error>,
-    flags: ConnectionFlags,
 }
 
 impl Sink {
     pub(crate) fn new(writer: Box<dyn Write + Send>) -> Self {
-        Self { writer, closed: false, error: None, flags: ConnectionFlags::default() }
-    }
-
-    /// Adds `flags` to the commands in a log of events. Do not use it for JSON, or for text that is already
-    /// truncated to the terminal width, which the flags would make too wide.
-    pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
-        Self { flags: flags.clone(), ..self }
+        Self { writer, closed: false, error: None }
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
@@ -29,7 +20,6 @@ impl Sink {
         if self.closed || text.is_empty() {
             return;
         }
-        let text = self.flags.add_to(text);
         if let Err(error) = self.writer.write_all(text.as_bytes()).and_then(|()| self.writer.flush()) {
             self.closed = true;
             if error.kind() != io::ErrorKind::BrokenPipe {

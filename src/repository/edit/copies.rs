@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::changes::Changes;
 use crate::core::model::resources::new_pods::NewPods;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::manifest::path::Segment;
 use crate::repository::committed::update::{is_hook, new_pods_of};
 use crate::repository::followers::{checksum, is_miscomputed};
@@ -19,7 +20,7 @@ struct Names<'a> {
 }
 
 /// Removes those changes from `changes`, and describes each object. `before` and `after` are the edited workload.
-pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> BTreeSet<String> {
+pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> BTreeSet<Hint> {
     let mut described = BTreeSet::new();
     let mut copies = Vec::new();
     for (position, (old, new)) in changes.objects().enumerate() {
@@ -31,25 +32,26 @@ pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> 
         if !taken.is_empty() {
             copies.push(Names { old: json::name(old), new: json::name(new) });
         }
-        described.extend(taken);
+        described.extend(taken.into_iter().map(Hint::from));
     }
 
     for (position, (old, new)) in changes.objects().enumerate() {
         let taken = changes.take_named(position, |path| is_trigger(old, new, path, &copies).then(|| label(old)));
         if !taken.is_empty() || has_checksum_of(old, new, &copies) {
             let effect = match new_pods_of(new) {
-                NewPods::Replaced if taken.is_empty() => ", which may restart".to_owned(),
-                NewPods::Replaced => ", which restarts".to_owned(),
-                other => format!("; {other}"),
+                NewPods::Replaced if taken.is_empty() => ", which may restart".into(),
+                NewPods::Replaced => ", which restarts".into(),
+                other => hint!["; ", other.message()],
             };
-            described.insert(format!("the pod template of {}{effect}", label(old)));
+            described.insert(hint![format!("the pod template of {}", label(old)), effect]);
         }
 
         // A hook, such as a migration, often shares the key. It has no usage of its own, and its limits stay as they are.
-        described.extend(changes.take_named(position, |path| {
+        let of_hook = changes.take_named(position, |path| {
             let is_request = json::resource_key(path).is_some_and(|key| !key.is_limit());
             (is_hook(old) && is_request && is_valid(new)).then(|| format!("the requests of the hook {}", label(old)))
-        }));
+        });
+        described.extend(of_hook.into_iter().map(Hint::from));
     }
     described
 }

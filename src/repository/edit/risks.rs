@@ -9,6 +9,7 @@ use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::suggestion::Hint;
 use crate::manifest::path::Shape;
 use crate::repository::consumers::{Consumer, Consumers, Reach, Usage};
 use crate::repository::discovery::select::Lookup;
@@ -23,7 +24,7 @@ use crate::repository::render::helm::user_values;
 pub(super) struct Risks {
     pub shared_with: BTreeSet<String>,
     /// What else changes in the workload's own environment, with all edits so far.
-    pub side_effects: BTreeSet<String>,
+    pub side_effects: BTreeSet<Hint>,
     pub followers: BTreeSet<String>,
     pub unverified: Option<String>,
     pub unknown_consumers: BTreeSet<Consumer>,

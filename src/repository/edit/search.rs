@@ -12,6 +12,7 @@ use super::templates::is_hard_coded;
 use super::verify::{EditVerdict, Verifier};
 use super::write::{Write, is_chart_template};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::Shape;
@@ -45,7 +46,7 @@ pub struct Placement {
     /// All or part of the chart was not rendered.
     pub is_unrendered: bool,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
-    pub shared_with: BTreeSet<String>,
+    pub shared_with: BTreeSet<Hint>,
     /// What follows the values in the workload itself, so that a merge replaces its pods.
     pub followers: BTreeSet<String>,
     /// What refers to an edited file and was not rendered.
@@ -197,7 +198,7 @@ impl Search<'_> {
             unread: Vec::new(),
             unverified: self.risks.unverified,
             is_unrendered: false,
-            shared_with: &self.risks.shared_with | &self.risks.side_effects,
+            shared_with: self.risks.shared_with.into_iter().map(Hint::from).chain(self.risks.side_effects).collect(),
             followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,

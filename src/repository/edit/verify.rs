@@ -9,6 +9,7 @@ use super::changes::Changes;
 use super::copies;
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::suggestion::Hint;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
@@ -34,7 +35,7 @@ pub(crate) enum EditVerdict {
         /// Those of each container after the edit.
         resources: ContainerResources,
         /// The other changes that `--allow-shared` permits, and the copies of the values.
-        side_effects: BTreeSet<String>,
+        side_effects: BTreeSet<Hint>,
         /// What follows the values in the workload itself. The caller decides whether that is acceptable.
         followers: BTreeSet<String>,
     },
@@ -153,7 +154,7 @@ impl Verifier<'_> {
             Some(field) if !is_allowed => EditVerdict::SideEffect { field, blocks, sharers },
             _ => EditVerdict::Clean {
                 resources: self.resources(workload),
-                side_effects: &changes.by_workload() | &copies,
+                side_effects: changes.by_workload().into_iter().map(Hint::from).chain(copies).collect(),
                 followers,
             },
         }

@@ -7,6 +7,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::review::{Action, Droppable, Gate, overtaking};
@@ -26,7 +27,7 @@ pub(crate) struct Blocked {
 }
 
 pub(crate) struct Blocker {
-    pub reason: String,
+    pub reason: Hint,
     pub droppable: Droppable,
 }
 
@@ -47,11 +48,11 @@ pub(crate) async fn find(
     let preflight = AdoptionPreflight::new(options, Selected::Implicitly);
     let checks = survey.reviews().map(async |(workload, review)| {
         let reason = match (survey.gate.action(review), Gate::Commit.action(review)) {
-            (Action::Refuse(objection), _) => Some(objection.to_string()),
-            (_, Action::TakeOut { reasons, .. }) => Some(reasons.join("; ")),
+            (Action::Refuse(objection), _) => Some(objection.message()),
+            (_, Action::TakeOut { reasons, .. }) => Some(Hint::join(reasons, "; ")),
             (Action::Hold, _) => {
                 match Box::pin(preflight.check(session, live, workload, &ContainerResources::new())).await {
-                    Err(PreflightFailure::Refused(refusal)) => Some(refusal.to_string()),
+                    Err(PreflightFailure::Refused(refusal)) => Some(Hint::from(&refusal)),
                     checked => checked.map(|_| None)?,
                 }
             }
@@ -83,7 +84,7 @@ impl Survey {
     fn other_blockers(&self) -> BTreeMap<WorkloadRef, Blocker> {
         let mut blockers = BTreeMap::new();
         for (workload, problem) in &self.unreadable {
-            let reason = format!("{}; {}", problem.message, problem.hint);
+            let reason = hint![&problem.message, "; ", &problem.hint];
             blockers.insert(
                 workload.clone(),
                 Blocker { reason, droppable: self.ambiguous.get(workload).cloned().unwrap_or_default() },
@@ -95,14 +96,14 @@ impl Survey {
                 && let Some(other) = self.other_sources.iter().find(|other| other.renders(object))
             {
                 let droppable = Droppable::cuts_of(&other.source.values);
-                blockers.insert(other.reference.clone(), Blocker { reason: objection.to_string(), droppable });
+                blockers.insert(other.reference.clone(), Blocker { reason: objection.message(), droppable });
             }
         }
 
         for other in &self.other_sources {
             if let Some(reason) = overtaking(&other.source.values) {
                 let droppable = Droppable::cuts_of(&other.source.values);
-                blockers.insert(other.reference.clone(), Blocker { reason, droppable });
+                blockers.insert(other.reference.clone(), Blocker { reason: reason.into(), droppable });
             }
         }
         blockers

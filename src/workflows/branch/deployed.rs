@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::MAX_NAMES;
 use crate::core::base::name_list::name_list;
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
@@ -66,7 +67,7 @@ impl BranchCommit {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Problem {
     pub message: String,
-    pub hint: String,
+    pub hint: Hint,
 }
 
 const USE_FILE: &str = "pass the values with -f FILE instead of --from git";
@@ -78,7 +79,7 @@ impl Problem {
             PlacementError::Uneditable(_) => format!("correct that file and commit it, or {USE_FILE}"),
             _ => USE_FILE.to_owned(),
         };
-        Self { message: error.to_string(), hint }
+        Self { message: error.to_string(), hint: hint.into() }
     }
 
     pub(super) fn at(commit: &str, error: &PlacementError) -> Self {
@@ -86,18 +87,20 @@ impl Problem {
             let message = format!("at {commit}, its source is moved, not valid YAML, or removed with its owner");
             return Self {
                 message,
-                hint: "correct the source, or make that change in a pull request of its own".to_owned(),
+                hint: "correct the source, or make that change in a pull request of its own".into(),
             };
         }
-        Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}") }
+        Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}").into() }
     }
 
     pub(super) fn of_owner(message: String) -> Self {
         Self {
             message,
-            hint: format!(
-                "{USE_FILE}, or declare its source in .kapr.yaml; `kubectl kapr check` shows whether you may read its owner"
-            ),
+            hint: hint![
+                format!("{USE_FILE}, or declare its source in .kapr.yaml; `"),
+                Suggestion::kapr("check"),
+                "` shows whether you may read its owner"
+            ],
         }
     }
 
@@ -105,23 +108,23 @@ impl Problem {
         let names = name_list(namespaces, MAX_NAMES);
         Self {
             message: format!("the manifest names no namespace, and several have a workload of that name ({names})"),
-            hint: "to choose one, pass -n NAMESPACE in place of -A, or set the namespace in the manifest".to_owned(),
+            hint: "to choose one, pass -n NAMESPACE in place of -A, or set the namespace in the manifest".into(),
         }
     }
 
     pub(super) fn behind_upstream() -> Self {
         let message = "the pushed branch has newer commits, which may change its owner again".to_owned();
-        Self { message, hint: "git pull --rebase".to_owned() }
+        Self { message, hint: "git pull --rebase".into() }
     }
 
     pub(super) fn in_submodule(path: &str) -> Self {
         let message = format!("the branch changes submodule {path}, which kapr does not read");
-        Self { message, hint: USE_FILE.to_owned() }
+        Self { message, hint: USE_FILE.into() }
     }
 
     pub(super) fn moved(branch: &RemoteBranch) -> Self {
         let message = format!("its source is only on {}, and a merge would change it", branch.name());
-        Self { message, hint: format!("git merge {}", shell_quote(&branch.name())) }
+        Self { message, hint: format!("git merge {}", shell_quote(&branch.name())).into() }
     }
 
     fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
@@ -129,11 +132,11 @@ impl Problem {
         let fetch = format!("git fetch {remote} {}", shell_quote(&format!("{name}:refs/remotes/{remote}/{name}")));
         match branch {
             Some(branch) => {
-                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: fetch }
+                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: fetch.into() }
             }
             None => Self {
                 message: format!("the clone does not know the default branch of remote {remote}"),
-                hint: format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}"),
+                hint: format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}").into(),
             },
         }
     }
@@ -166,13 +169,13 @@ impl Deployed {
         branches.dedup();
         if let [first, second, ..] = &branches[..] {
             let message = format!("its owner syncs both {} and {}", first.name(), second.name());
-            return Ok(Err(Problem { message, hint: USE_FILE.to_owned() }));
+            return Ok(Err(Problem { message, hint: USE_FILE.into() }));
         }
         let branch = branches.swap_remove(0);
         let Some(base) = git.merge_base(&branch.commit, head).await? else {
             let hint = if git.is_shallow().await { "git fetch --unshallow" } else { USE_FILE };
             let message = format!("HEAD has no merge base with {}", branch.name());
-            return Ok(Err(Problem { message, hint: hint.to_owned() }));
+            return Ok(Err(Problem { message, hint: hint.into() }));
         };
         let changed = git.changed_files(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };

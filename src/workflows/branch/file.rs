@@ -5,7 +5,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::session::Session;
 use crate::core::base::name_list::name_list;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::suggestion::from_git;
+use crate::core::model::suggestion::{Hint, from_git, hint};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::error::{CommandResult, ErrorKind};
 use crate::workflows::live_source::read_sources_ahead;
@@ -14,7 +14,7 @@ use crate::workflows::live_source::read_sources_ahead;
 pub(crate) async fn other_values_warning(
     session: &Session,
     planned: &[&Recommendation],
-) -> CommandResult<Option<String>> {
+) -> CommandResult<Option<Hint>> {
     let git_args = GitArgs { offline: true, ..GitArgs::default() };
     let Ok((_, reader)) = git_args.open(session).await else { return Ok(None) };
     let different = match Box::pin(reader.with_other_values(session, planned)).await {
@@ -27,10 +27,12 @@ pub(crate) async fn other_values_warning(
     let names = name_list(different.iter().map(|workload| workload.label(has_namespaces)), MAX_NAMES);
     let plan = from_git("plan", &first.namespace);
     let plan = if has_namespaces { plan.in_all_namespaces() } else { plan };
-    Ok(Some(format!(
-        "this plan describes the file, and the checked-out branch has other values for {names}; to plan the branch: {}",
-        plan.to_data()
-    )))
+    Ok(Some(hint![
+        format!(
+            "this plan describes the file, and the checked-out branch has other values for {names}; to plan the branch: "
+        ),
+        plan
+    ]))
 }
 
 impl BranchReader {

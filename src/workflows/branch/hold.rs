@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
+use crate::core::model::suggestion::Hint;
 use crate::core::record::journal::Run;
 use crate::core::review::{Decision, Gate, HoldObstacle, Review};
 use crate::core::rollout::adopt::options::AdoptOptions;
@@ -41,7 +42,7 @@ pub(super) async fn obstacle(
     let reason =
         snapshot.as_ref().and_then(|live| never_held(live).or_else(|| live.unexpected_unit(manifest, &review.changes)));
     if let Some(reason) = reason {
-        return Ok(Some(HoldObstacle::Lasting(format!("it {reason}"))));
+        return Ok(Some(HoldObstacle::Lasting(format!("it {reason}").into())));
     }
 
     // A DaemonSet that cannot be prepared is merged like any workload that can never be held. For other workloads,
@@ -61,9 +62,9 @@ pub(super) async fn obstacle(
     match checked {
         Ok(_) => Ok(None),
         Err(PreflightFailure::Refused(refusal)) if !has_fallback && standing.needs_hold(workload, pods) => {
-            Ok(Some(HoldObstacle::Passing(refusal.to_string())))
+            Ok(Some(HoldObstacle::Passing(Hint::from(&refusal))))
         }
-        Err(PreflightFailure::Refused(refusal)) => Ok(Some(HoldObstacle::Lasting(refusal.to_string()))),
+        Err(PreflightFailure::Refused(refusal)) => Ok(Some(HoldObstacle::Lasting(Hint::from(&refusal)))),
         Err(failure) => Err(failure.into()),
     }
 }

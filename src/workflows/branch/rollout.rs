@@ -10,6 +10,7 @@ use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::{notice, print, stdout_columns};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::run::policy::PolicyPatch;
@@ -71,7 +72,7 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
         Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
-                print(&markdown(&[review], &[], &[format!("{:#}", error.error)], &[], None))?;
+                print(&markdown(&[review], &[], &[error.message()], &[], None, &session.connection_flags))?;
             } else if rollout.dry_run != DryRun::None {
                 print_review(session, &review, None)?;
             }
@@ -106,7 +107,7 @@ async fn merge_obstacles(
         if require_canary && (loses_increase || !may_pass) {
             obstacles.push(refusal);
         } else {
-            session.warn(&[format!("adopt will refuse the merge: {}", one_line(&refusal))]);
+            session.warn(&[hint!["adopt will refuse the merge: ", one_line(&refusal)]]);
         }
     }
     Ok(obstacles)
@@ -194,9 +195,9 @@ async fn require_preflights(
     combined(REFUSAL, errors).map_or(Ok(()), Err)
 }
 
-fn one_line(error: &CommandError) -> String {
-    let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {}", hint.to_data()));
-    format!("{:#}{hint}", error.error)
+fn one_line(error: &CommandError) -> Hint {
+    let hint = error.hints.first().map_or_else(Hint::default, |hint| hint!["; ", hint]);
+    hint![error.message(), hint]
 }
 
 /// Prints the decisions on a branch, and then the `message`. In JSON, they are one `Notice`.
@@ -207,7 +208,9 @@ pub(crate) fn print_review(session: &Session, review: &BranchReview, message: Op
             line["review"] = review::json(review);
             return print(&format!("{line}\n"));
         }
-        OutputFormat::Table | OutputFormat::Wide => print(&review::table(review, stdout_columns()))?,
+        OutputFormat::Table | OutputFormat::Wide => {
+            print(&review::table(review, stdout_columns(), &session.connection_flags))?
+        }
         _ => {}
     }
     message.map_or(Ok(()), |message| session.print_notice(message))

@@ -349,9 +349,9 @@ impl Survey {
         }
         let lists = self.list_records(session).await;
         let errors = lists.iter().filter_map(|listed| listed.as_ref().err());
-        review.warnings.extend(errors.map(|error| format!("its runs are unknown: {error}")));
+        review.warnings.extend(errors.map(|error| format!("its runs are unknown: {error}").into()));
         for (owner, stored) in lists.into_iter().flatten().flatten() {
-            review.warnings.extend(stored.as_ref().err().map(ToString::to_string));
+            review.warnings.extend(stored.as_ref().err().map(|error| error.to_string().into()));
             let Ok(stored) = stored else { continue };
             let touched = self.touched.iter().find(|touched| touched.workload == owner.workload);
             let own = OwnRuns { commits: &commits, values: touched.map(|touched| &touched.source.values) };

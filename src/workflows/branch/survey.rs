@@ -14,6 +14,7 @@ use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::base::name_list::name_list;
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
@@ -414,7 +415,7 @@ impl Survey {
         self.other_objects().filter_map(|(object, review)| {
             let Action::Refuse(objection) = self.gate.action(&review) else { return None };
             Some(
-                CommandError::refused(format!("{object}: {objection}"))
+                CommandError::refused(hint![format!("{object}: "), objection.message()])
                     .hint("take the change out of the branch, or omit --require-canary"),
             )
         })
@@ -445,7 +446,7 @@ impl Survey {
             format!("cannot read the values of {} from git: {}", name_list(&names, MAX_NAMES), problem.message)
         };
         let message = problems.iter().map(describe).reduce(|all, next| format!("{all}; {next}"))?;
-        let hints = problems.iter().map(|problem| problem.hint.as_str()).collect::<BTreeSet<_>>();
+        let hints = problems.iter().map(|problem| &problem.hint).collect::<BTreeSet<_>>();
         Some(hints.into_iter().fold(CommandError::refused(message), CommandError::hint))
     }
 }
@@ -456,14 +457,13 @@ fn needs_cluster(source: &BranchSource) -> bool {
 }
 
 pub(super) fn warn_unchecked(workload: &WorkloadRef, failure: &CommandError) {
-    warn(&[format!("{workload} is not checked: {:#}", failure.error)]);
+    warn(&[hint![format!("{workload} is not checked: "), failure.message()]]);
 }
 
 /// One refusal with the messages and hints of all.
 pub(crate) fn combined(headline: &str, errors: Vec<CommandError>) -> Option<CommandError> {
-    let problems =
-        errors.iter().map(|error| format!("{:#}", error.error)).reduce(|all, next| format!("{all}; {next}"))?;
-    let mut refusal = CommandError::refused(format!("{headline}: {problems}"));
+    let problems = errors.iter().map(CommandError::message).reduce(|all, next| hint![all, "; ", next])?;
+    let mut refusal = CommandError::refused(hint![headline, ": ", problems]);
     for hint in errors.into_iter().flat_map(|error| error.hints) {
         if !refusal.hints.contains(&hint) {
             refusal.hints.push(hint);

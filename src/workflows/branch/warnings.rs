@@ -8,7 +8,7 @@ use super::{MAX_NAMES, Survey};
 use crate::cli::session::Session;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ContainerResources, format_values};
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::GIT_ORIGIN;
 use crate::core::record::stored_text::commits::doubt_in;
@@ -39,24 +39,24 @@ impl fmt::Display for Waiting {
 
 impl Survey {
     /// What the gate says about each object.
-    pub(crate) fn object_warnings(&self) -> Vec<String> {
+    pub(crate) fn object_warnings(&self) -> Vec<Hint> {
         let mut warnings = Vec::new();
         let decisions = self.decisions();
         for (object, review) in &decisions.objects {
             let name = decisions.name_of(object);
-            warnings.extend(self.gate.warnings(review).iter().map(|warning| format!("{name}: {warning}")));
+            warnings.extend(self.gate.warnings(review).iter().map(|warning| hint![format!("{name}: "), warning]));
         }
         warnings
     }
 
-    pub(super) async fn warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
+    pub(super) async fn warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<Hint>> {
         let mut warnings = self.object_warnings();
         let (with_resources, others) =
             self.not_checked().into_iter().partition::<Vec<_>, _>(|one| one.mentions_resources);
         for (what, files) in [("CPU or memory in ", with_resources), ("", others)] {
             if !files.is_empty() {
                 let files = name_list(files.into_iter().map(|one| one.file), MAX_UNCHECKED);
-                warnings.push(format!("not checked: the branch changes {what}{files}"));
+                warnings.push(format!("not checked: the branch changes {what}{files}").into());
             }
         }
         warnings.extend(self.branch_warnings(session, git, head).await?);
@@ -64,7 +64,7 @@ impl Survey {
     }
 
     /// One for each reason, which the workloads of a chart share.
-    fn unverified_warnings(&self) -> Vec<String> {
+    fn unverified_warnings(&self) -> Vec<Hint> {
         let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
         for Touched { workload, source, .. } in &self.touched {
             if let Some(reason) = &source.unverified {
@@ -74,13 +74,13 @@ impl Survey {
 
         let warnings = by_reason.into_iter().map(|(reason, names)| {
             let whose = if names.len() == 1 { "its" } else { "their" };
-            format!("{}: {whose} values are not verified by rendering: {reason}", name_list(&names, MAX_NAMES))
+            format!("{}: {whose} values are not verified by rendering: {reason}", name_list(&names, MAX_NAMES)).into()
         });
         warnings.collect()
     }
 
     /// The doubts of `commit` that no render shows, such as a script that may overwrite the file.
-    fn doubt_warnings(&self) -> Vec<String> {
+    fn doubt_warnings(&self) -> Vec<Hint> {
         let mut by_reason = BTreeMap::<String, Vec<String>>::new();
         for Touched { workload, source, .. } in self.touched.iter().filter(|one| one.source.values.has_changes()) {
             let log = &source.deployed.log;
@@ -94,12 +94,14 @@ impl Survey {
 
         let warnings = by_reason.into_iter();
         warnings
-            .map(|(reason, names)| format!("{}: the edit is not verified: {reason}", name_list(&names, MAX_NAMES)))
+            .map(|(reason, names)| {
+                format!("{}: the edit is not verified: {reason}", name_list(&names, MAX_NAMES)).into()
+            })
             .collect()
     }
 
     /// Those that the decisions do not have.
-    pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<String>> {
+    pub(super) async fn branch_warnings(&self, session: &Session, git: &Git, head: &str) -> CommandResult<Vec<Hint>> {
         let mut warnings = self.unverified_warnings();
         warnings.extend(self.doubt_warnings());
         for waiting in self.waiting(session).await? {
@@ -110,38 +112,46 @@ impl Survey {
 
             // A plain rollback would undo the later run, which may be a hotfix.
             let source = if waiting.is_last_run { "" } else { " --from git" };
-            let rollback = command("rollback", &waiting.workload).with_flags(source).to_data();
-            warnings.push(format!("{waiting}, which this branch does not have; if they were taken out: {rollback}"));
+            let rollback = command("rollback", &waiting.workload).with_flags(source);
+            warnings
+                .push(hint![format!("{waiting}, which this branch does not have; if they were taken out: "), rollback]);
         }
         for deployed in &self.deployed {
             if let Some(upstream) = &deployed.upstream
                 && deployed.checkout.has_newer_upstream()
             {
-                warnings.push(format!("{} has commits that HEAD lacks; pull before the merge", upstream.name()));
+                warnings.push(format!("{} has commits that HEAD lacks; pull before the merge", upstream.name()).into());
             } else if deployed.base == head && self.reviews().next().is_none() {
-                warnings.push(format!("HEAD is already part of {}: is this the right branch?", deployed.branch.name()));
+                warnings.push(
+                    format!("HEAD is already part of {}: is this the right branch?", deployed.branch.name()).into(),
+                );
             }
         }
         let changed = self.touched.iter().filter(|touched| touched.source.values.has_changes()).collect::<Vec<_>>();
-        warnings.extend(changed.iter().flat_map(|one| one.source.warnings.clone()).collect::<BTreeSet<_>>());
+        let of_sources = changed.iter().flat_map(|one| &one.source.warnings).collect::<BTreeSet<_>>();
+        warnings.extend(of_sources.into_iter().map(Hint::from));
         let shared = changed.iter().flat_map(|touched| &touched.source.shared_with).collect::<BTreeSet<_>>();
         if !shared.is_empty() {
             let others = name_list(shared, usize::MAX);
-            warnings.push(format!(
-                "not checked: the changed files are shared with {others}, whose pods a merge may replace"
-            ));
+            warnings.push(
+                format!("not checked: the changed files are shared with {others}, whose pods a merge may replace")
+                    .into(),
+            );
         }
         let maps =
             changed.iter().flat_map(|touched| &touched.source.build_changes.config_maps).collect::<BTreeSet<_>>();
         if !maps.is_empty() {
-            warnings.push(format!("not tested: the merge also changes ConfigMap {}", name_list(maps, MAX_UNCHECKED)));
+            warnings.push(
+                format!("not tested: the merge also changes ConfigMap {}", name_list(maps, MAX_UNCHECKED)).into(),
+            );
         }
         let is_read = |file: &String| self.touched.iter().any(|touched| touched.source.files.contains(file));
         let mut dirty = git.dirty().await?;
         dirty.retain(|file| !is_documentation(file) && (is_read(file) || self.touched.is_empty()));
         if !dirty.is_empty() {
-            warnings
-                .push(format!("only commits count, not the uncommitted changes of {}", name_list(&dirty, MAX_NAMES)));
+            warnings.push(
+                format!("only commits count, not the uncommitted changes of {}", name_list(&dirty, MAX_NAMES)).into(),
+            );
         }
         Ok(warnings)
     }

@@ -18,7 +18,7 @@ use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
-use crate::core::model::suggestion::{Suggestion, drop_blocked};
+use crate::core::model::suggestion::{Hint, Suggestion, drop_blocked, hint};
 use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
@@ -30,7 +30,7 @@ use crate::core::rollout::fleet::{
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::render::term::text::{plural, sanitize};
+use crate::render::term::text::plural;
 use crate::render::{Reporter, fleet};
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 use crate::workflows::pipeline::{Preflight, Prepared, recheck};
@@ -132,7 +132,7 @@ impl<'a> Fleet<'a> {
                 if surveyed.error.is_none() {
                     continue;
                 }
-                warn(&[format!("{} is left out: {}", fleet.label(member), outcome.reason)]);
+                warn(&[hint![format!("{} is left out: ", fleet.label(member)), &outcome.reason]]);
             }
             fleet.end(member, outcome.clone());
         }
@@ -318,10 +318,10 @@ async fn execute_member(
     let patience = target.timeout().map_or(OUTAGE_TIMEOUT, |timeout| timeout.min(OUTAGE_TIMEOUT));
     let (session, deadline) = (target.session, Instant::now() + patience);
     let screen = Screen::new(Box::new(reporter), session.clock.clone());
-    let warn = |warnings: &[String]| {
+    let warn = |warnings: &[Hint]| {
         // The fleet's plan has shown these, once for all workloads that have them.
         for warning in warnings.iter().filter(|warning| !member.notes.contains(warning)) {
-            screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
+            screen.report_now(&RunEvent::Notice { level: Level::Warning, message: warning.clone() });
         }
     };
     let room_deadline = Instant::now() + if *lacks_room { QUOTA_UPDATE_TIME } else { Duration::ZERO };

@@ -22,9 +22,9 @@ use self::survey::{Surveyed, await_room, survey};
 use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::args::selection::SelectionArgs;
-use crate::cli::session::shared_flags;
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{stderr_columns, write_stderr_verbatim};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::RunSpec;
 use crate::core::rollout::command_outcome::CommandOutcome;
@@ -185,8 +185,7 @@ pub(crate) async fn confirm_and_execute(
     }
 
     if options.is_dry_run && !options.has_plan && workloads.iter().any(Surveyed::is_pending) {
-        clusters.sessions[0]
-            .print_preview(&prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)))?;
+        clusters.sessions[0].print_preview(&prompt(&workloads, options))?;
         return Ok(CommandOutcome::Previewed.partial_if(is_partial));
     }
 
@@ -198,7 +197,7 @@ pub(crate) async fn confirm_and_execute(
     if let Some(error) = refusal {
         return Err(error);
     }
-    if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
+    if has_work && !confirm(prompt(&workloads, options), options.yes)? {
         return Ok(CommandOutcome::Cancelled);
     }
     execute(workloads, Options { is_partial, ..options }, CommandOutcome::Previewed.partial_if(options.is_unread)).await
@@ -250,12 +249,12 @@ pub(crate) async fn plan(
 }
 
 /// The specs of the runs that would change something, in execution order, and a warning for each refused workload.
-pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
+pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<Hint>) {
     let mut workloads = survey(targets, clusters, PreflightDepth::Client).await;
     sort_for_execution(&mut workloads);
     let warnings = workloads.iter().filter_map(|surveyed| {
         let workload = &surveyed.member.workload;
-        Some(format!("skipped: {workload} in {}: {}", workload.namespace, surveyed.refusal()?))
+        Some(hint![format!("skipped: {workload} in {}: ", workload.namespace), surveyed.refusal()?])
     });
     let warnings = warnings.collect();
     let specs =

@@ -22,7 +22,8 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
     };
     let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
     let refused = workloads.iter().filter_map(|surveyed| {
-        Some(format!("{}: {}", surveyed.member.workload.label(has_namespaces), surveyed.refusal()?))
+        let reason = surveyed.target.session.connection_flags.message(surveyed.refusal()?);
+        Some(format!("{}: {reason}", surveyed.member.workload.label(has_namespaces)))
     });
     let refused = refused.collect::<Vec<_>>();
     let unchanged = workloads.len() - pending.len() - refused.len();

@@ -9,6 +9,7 @@ use crate::cli::ui::progress;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
@@ -66,8 +67,8 @@ impl Surveyed<'_> {
     }
 
     /// Why the workload cannot start, whether it was refused or could not be read.
-    pub(crate) fn refusal(&self) -> Option<&str> {
-        self.outcome.as_ref().filter(|outcome| !outcome.is_success()).map(|outcome| outcome.reason.as_str())
+    pub(crate) fn refusal(&self) -> Option<&Hint> {
+        self.outcome.as_ref().filter(|outcome| !outcome.is_success()).map(|outcome| &outcome.reason)
     }
 }
 
@@ -86,7 +87,7 @@ pub(super) fn await_room(workloads: &mut [Surveyed<'_>], is_in_order: bool) {
         if this.lacks_room && earlier.iter().any(may_free_room) {
             let this = &mut workloads[index];
             let reason = this.outcome.take().map(|outcome| outcome.reason).unwrap_or_default();
-            this.member.warning = Some(format!("unless an earlier workload makes room, it will be refused: {reason}"));
+            this.member.warning = Some(hint!["unless an earlier workload makes room, it will be refused: ", reason]);
             (this.error, this.member.lacks_capacity) = (None, true);
         }
     }
@@ -264,14 +265,14 @@ pub(super) fn unhealthy(problem: &Problem) -> WorkloadOutcome {
 }
 
 pub(super) fn nothing_to_do(reason: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(Outcome::NothingToDo, reason.error.to_string())
+    WorkloadOutcome::new(Outcome::NothingToDo, reason.message())
 }
 
 /// The outcome of a workload that could not be read. It does not count against the failure budget.
 pub(super) fn not_tried(error: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(Outcome::NotTried, format!("{:#}", error.error))
+    WorkloadOutcome::new(Outcome::NotTried, error.message())
 }
 
 pub(super) fn failed(error: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(error.outcome(), format!("{:#}", error.error))
+    WorkloadOutcome::new(error.outcome(), error.message())
 }

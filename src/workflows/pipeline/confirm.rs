@@ -9,7 +9,7 @@ use crate::cli::environment::is_env_set;
 use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::write_stderr;
 use crate::cli::ui::{progress, signals};
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::record::evidence::scope::PlannedChecks;
 use crate::core::rollout::control::ControlAction;
@@ -56,11 +56,11 @@ impl Target<'_> {
         &self,
         background: Option<BackgroundTask<'_>>,
         confirmed: Option<&PlannedChecks>,
-        seen: Option<&[String]>,
+        seen: Option<&[Hint]>,
     ) -> CommandResult<Option<WorkloadOutcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
-        let warn = |warnings: &[String]| session.warn(warnings);
+        let warn = |warnings: &[Hint]| session.warn(warnings);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
         let stopped = |reason| self.stopped_in_preflight(reason);
         let name = self.workload();
@@ -82,9 +82,9 @@ impl Target<'_> {
             }
         };
 
+        let prompt = prepared.prompt.clone().warnings(session.connection_flags.messages(&prepared.warnings));
         if matches!(self.operation, Operation::Control(ControlRequest { is_dry_run: true, .. }, _)) {
-            session
-                .print_preview(&prepared.prompt.warnings(prepared.warnings).with_flags(&session.connection_flags))?;
+            session.print_preview(&prompt)?;
             return Ok(None);
         }
 
@@ -97,7 +97,6 @@ impl Target<'_> {
             && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.contains(warning)));
         let is_confirmed = confirmed.is_some() || is_as_offered;
 
-        let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
         match confirm_takeover(session, &prepared.request.workload, prompt, consent, is_confirmed).await? {
             Reply::Verify => {
                 let Some(verified) = self.verified() else { return Ok(None) };

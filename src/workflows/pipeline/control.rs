@@ -8,7 +8,7 @@ use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
 use crate::core::model::resources::contains_values;
-use crate::core::model::suggestion::hint;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
@@ -237,6 +237,7 @@ impl<'a> ControlRequest<'a> {
                 .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
+        let warnings = warnings.into_iter().map(Hint::from).collect();
         Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
     }
 }

@@ -6,6 +6,7 @@ use crate::cli::session::Session;
 use crate::cli::ui::confirm::{can_prompt, confirm};
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
@@ -30,7 +31,7 @@ impl CredentialGuard<'_> {
         analysis: &AnalysisPolicy,
         workload: &WorkloadRef,
     ) -> CommandResult<Option<Box<dyn Metrics>>> {
-        (self.warn)(analysis.prometheus.inline_secret_warning().as_slice());
+        (self.warn)(analysis.prometheus.inline_secret_warning().map(Hint::from).as_slice());
         let metrics = self.session.preflight().metrics(analysis, &workload.namespace);
         let metrics = metrics.map_err(|error| CommandError::refused(error.to_string()))?;
         if metrics.is_some() {
@@ -64,7 +65,8 @@ impl CredentialGuard<'_> {
         if let Some(error) = required.iter().filter_map(|usage| trusted.insert(usage).err()).next_back() {
             (self.warn)(&[format!(
                 "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"
-            )]);
+            )
+            .into()]);
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::cli::ui::streams::write_stderr_verbatim;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
 use crate::core::base::level::Level;
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::event::Event;
@@ -37,7 +37,7 @@ pub(crate) struct RunHandle {
 
 impl RunHandle {
     /// Adds a notice to the run's output.
-    pub(crate) fn notice(&self, message: String) {
+    pub(crate) fn notice(&self, message: Hint) {
         self.screen.report_now(&Event::Notice { level: Level::Info, message });
     }
 
@@ -80,7 +80,7 @@ pub(crate) async fn execute_with_view(
         }
     };
     let run = signals::alongside(background, Box::pin(execute_request(target.session, request, consent, environment)));
-    let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
+    let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.into() };
     let (resume, rollback) = (command("resume", target.workload()), command("rollback", target.workload()));
     let exit_message = hint!["stopped at once; resume with `", resume, "`, or undo with `", rollback, "`"];
     let exit_message = target.session.connection_flags.show(exit_message);

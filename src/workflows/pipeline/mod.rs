@@ -25,6 +25,7 @@ use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::warn;
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::ConsentFlags;
@@ -161,7 +162,7 @@ impl Clusters {
 }
 
 pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
-    let message = format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error);
+    let message = hint![format!("skipped context {}: ", context.unwrap_or("none")), error.message()];
     warn(&[message]);
 }
 
@@ -179,7 +180,7 @@ pub(crate) enum Operation<'a> {
 }
 
 /// Receives warnings: stderr, or the fleet's event stream.
-pub(crate) type Warn<'a> = &'a (dyn Fn(&[String]) + Sync);
+pub(crate) type Warn<'a> = &'a (dyn Fn(&[Hint]) + Sync);
 
 /// The result of preflight checks that did not refuse the operation.
 pub(crate) enum Preflight {
@@ -200,7 +201,7 @@ pub(crate) struct Prepared {
     pub metrics: Option<Box<dyn Metrics>>,
     pub prompt: Prompt,
     /// Appended to the prompt, or printed if `--yes` skips it.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Hint>,
 }
 
 impl Prepared {

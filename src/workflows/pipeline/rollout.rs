@@ -9,7 +9,7 @@ use crate::cli::environment;
 use crate::cli::session::Session;
 use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::inform;
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::description;
 use crate::core::preflight::warnings::WarningKind;
@@ -63,7 +63,7 @@ pub(crate) async fn preflight(
         inform(&report.notices);
         inform(&session.caveats(&report));
     }
-    warn(&report.input_warnings);
+    warn(&report.input_warnings.iter().map(Hint::from).collect::<Vec<_>>());
     if let Some(reason) = report.idle_reason(spec).filter(|_| args.selection().is_implicit()) {
         return Ok(report.safety.unready.map_or(Preflight::LeftOut(reason), Preflight::Unhealthy));
     }
@@ -71,7 +71,7 @@ pub(crate) async fn preflight(
         return Err(first.into());
     }
     if let Some(note) = early_deploy_note(args, spec, &report) {
-        warn(&[format!("{}: {note}", spec.recommendation.workload)]);
+        warn(&[format!("{}: {note}", spec.recommendation.workload).into()]);
     }
     if !report.has_work(spec) {
         warn_of_unchecked_startup(spec, &report, warn);
@@ -85,7 +85,8 @@ pub(crate) async fn preflight(
         warn(&[format!(
             "run {} keeps the settings it was started with; to change them, roll it back first",
             run.started.run
-        )]);
+        )
+        .into()]);
     }
     let mut prompt = prompt(session, spec, &report);
     let mut warnings = report.prompt_warnings(spec);
@@ -162,10 +163,9 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
 /// Without work to do, the startup check does not run either.
 fn warn_of_unchecked_startup(spec: &RunSpec, report: &PreflightReport, warn: Warn<'_>) {
     if spec.policy.verify_startup.is_some() {
-        let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload).to_data();
-        warn(&[format!(
-            "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
-        )]);
+        let repeat_command = command("adopt --verify-startup", &spec.recommendation.workload);
+        warn(&[hint!["the startup check passed in the last run and was not repeated; to repeat it: ", repeat_command]]);
     }
-    warn(report.safety.startup_warning.as_ref().filter(|_| spec.policy.verify).map(ToString::to_string).as_slice());
+    let startup = report.safety.startup_warning.as_ref().filter(|_| spec.policy.verify);
+    warn(startup.map(|warning| warning.to_string().into()).as_slice());
 }

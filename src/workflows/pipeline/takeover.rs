@@ -29,7 +29,6 @@ pub(crate) async fn confirm_takeover(
 ) -> CommandResult<Reply> {
     let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
     let prompt = prompt.warnings(lease.as_ref().and_then(|lease| describe_holder(lease, session.clock.now())));
-    let prompt = prompt.with_flags(&session.connection_flags);
     let is_free = lease.as_ref().is_none_or(|lease| lease.holder.is_none());
     let is_given = consent.yes || (is_confirmed && is_free);
     let answer = if is_given { PromptAnswer::Yes } else { ask_interruptibly(prompt).await? };

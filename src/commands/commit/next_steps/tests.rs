@@ -116,7 +116,7 @@ fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[
     let flags = ConnectionFlags::new(Some("a b".to_owned()), Vec::new());
     let checkout = Checkout { flags, ..checkout("/src/shop", Some("main")) };
     let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
-    assert_eq!(checkout.flags.add_to(&steps_in(&checkout, &deploy, &["shop"])[1]), want);
+    assert_eq!(steps_in(&checkout, &deploy, &["shop"])[1], want);
 }
 
 #[test]

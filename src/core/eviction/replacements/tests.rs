@@ -111,7 +111,10 @@ fn warns_if_replacement_pods_lack_the_values(
         entries.push(ended(if awaits_persistence { RunOutcome::ValidatedAwaitingPersistence } else { VALIDATED }));
     }
     let pods = [pod(&[("app", "requests.memory=64Mi,limits.cpu=1")])];
-    assert_eq!(warnings(&workload(template), &record(entries), &lease_holder, &pods).join(" "), expected);
+    assert_eq!(
+        Hint::join(warnings(&workload(template), &record(entries), &lease_holder, &pods), " ").to_data(),
+        expected
+    );
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn a_withdrawal_cancels_the_active_responder() {
     harness.settle();
     assert_eq!(
         harness.pod_eviction.desired,
-        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: "canceled".to_owned() })
+        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: "canceled".into() })
     );
     assert_eq!((harness.cache.requests().count(), harness.cache.evictions().count()), (0, 0));
 }
@@ -157,7 +157,7 @@ fn another_requester_keeps_the_eviction_going() {
     assert_eq!(harness.summary(), "AII AwaitingEviction");
     assert_eq!(
         harness.pod_eviction.desired,
-        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: "canceled".to_owned() })
+        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: "canceled".into() })
     );
 }
 
@@ -229,7 +229,7 @@ fn a_pod_in_a_scheduling_group_is_refused() {
     grouped.has_scheduling_group = true;
     harness.start_over_with(grouped);
     assert!(
-        matches!(&harness.pod_eviction.desired, DesiredEviction::Finished(PodEvictionOutcome::Refused { message }) if message.contains("SchedulingGroup"))
+        matches!(&harness.pod_eviction.desired, DesiredEviction::Finished(PodEvictionOutcome::Refused { message }) if message.to_data().contains("SchedulingGroup"))
     );
     assert_eq!(harness.cache.requests().count(), 0);
 }
@@ -249,7 +249,10 @@ fn an_externally_withdrawn_request_is_not_recreated() {
         assert_eq!(harness.summary(), "CII CanceledDueToNoRequesters", "deleted: {is_deleted}");
         harness.settle();
         let message = "its eviction request was withdrawn externally".to_owned();
-        assert_eq!(harness.pod_eviction.desired, DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message }));
+        assert_eq!(
+            harness.pod_eviction.desired,
+            DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message: message.into() })
+        );
         assert_eq!(harness.cache.requests().count(), 0);
     }
 }

@@ -1,11 +1,10 @@
 //! Values that no canary can test, because only new pods get them.
 
-use std::fmt;
-
 use serde::Serialize;
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 
 /// How pods get values that no resize applies.
@@ -55,11 +54,9 @@ impl NewPods {
     pub(crate) const fn has_pods(self) -> bool {
         !matches!(self, Self::NextJob | Self::NextHook | Self::AfterScaleUp)
     }
-}
 
-impl fmt::Display for NewPods {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+    pub(crate) fn message(self) -> Hint {
+        let text = match self {
             Self::Replaced => "the merge replaces the pods",
             Self::ReplacedFromPartition => {
                 "the merge replaces the pods from the partition up, and the others get the values when you lower it"
@@ -67,7 +64,10 @@ impl fmt::Display for NewPods {
             Self::AfterDeletion => {
                 "the merge reaches no running pod: each gets the values when you delete it (OnDelete)"
             }
-            Self::AfterResume => "the merge reaches no running pod: they get the values after `kubectl rollout resume`",
+            Self::AfterResume => {
+                let resume = Suggestion::kubectl("rollout").operand("resume");
+                return hint!["the merge reaches no running pod: they get the values after `", resume, "`"];
+            }
             Self::AfterLowerPartition => {
                 "the merge reaches no running pod: they get the values when you lower the partition"
             }
@@ -76,7 +76,8 @@ impl fmt::Display for NewPods {
             Self::AfterRecreation => "its containers cannot change, so the deploy fails unless it is deleted first",
             Self::NextJob => "the next Job gets the values",
             Self::AfterScaleUp => "the pods get the values when it scales up",
-        })
+        };
+        text.into()
     }
 }
 

@@ -313,7 +313,7 @@ impl Suggestion {
         can_merge
     }
 
-    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
+    /// Without connection flags, for data such as JSON and commit messages. Nothing adds them to the text later.
     pub fn to_data(&self) -> String {
         self.format(&|_| String::new())
     }

@@ -1,14 +1,16 @@
 //! A sentence with suggested commands, which stay values until it is printed.
 
+use std::cmp::Ordering;
+
 use serde::{Serialize, Serializer};
 
 use super::{Program, Scope, Suggestion};
 
-/// A sentence that may contain suggested commands.
-#[derive(Clone, Default, PartialEq, Eq, Debug)]
+/// A sentence that may contain suggested commands. It has no `Display`, so that `format!` cannot drop their flags.
+#[derive(Clone, Default, Debug)]
 pub struct Hint(Vec<Part>);
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 enum Part {
     Text(String),
     Command(Suggestion),
@@ -23,6 +25,14 @@ macro_rules! hint {
 pub(crate) use hint;
 
 impl Hint {
+    pub(crate) fn join(hints: impl IntoIterator<Item = Self>, separator: &str) -> Self {
+        hints.into_iter().reduce(|all, next| hint![all, separator, next]).unwrap_or_default()
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Gives this namespace to each command of kapr that has none, and is not for all namespaces.
     pub(crate) fn in_default_namespace(mut self, namespace: Option<&String>) -> Self {
         for part in &mut self.0 {
@@ -57,7 +67,7 @@ impl Hint {
         self
     }
 
-    /// For JSON, and for the messages of records and events. Those get their flags where they are printed.
+    /// Without connection flags, for data such as JSON and commit messages. Nothing adds them to the text later.
     pub fn to_data(&self) -> String {
         self.format(&|_| String::new())
     }
@@ -72,6 +82,27 @@ impl Hint {
     }
 }
 
+/// Sentences compare as their text, however they were put together.
+impl Ord for Hint {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.to_data().cmp(&other.to_data())
+    }
+}
+
+impl PartialOrd for Hint {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Hint {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Hint {}
+
 impl FromIterator<Self> for Hint {
     fn from_iter<I: IntoIterator<Item = Self>>(hints: I) -> Self {
         Self(hints.into_iter().flat_map(|hint| hint.0).collect())
@@ -80,7 +111,19 @@ impl FromIterator<Self> for Hint {
 
 impl From<String> for Hint {
     fn from(text: String) -> Self {
-        Self(vec![Part::Text(text)])
+        if text.is_empty() { Self::default() } else { Self(vec![Part::Text(text)]) }
+    }
+}
+
+impl From<&String> for Hint {
+    fn from(text: &String) -> Self {
+        text.clone().into()
+    }
+}
+
+impl From<&Self> for Hint {
+    fn from(hint: &Self) -> Self {
+        hint.clone()
     }
 }
 
@@ -99,5 +142,12 @@ impl From<Suggestion> for Hint {
 impl Serialize for Hint {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.to_data())
+    }
+}
+
+#[cfg(test)]
+impl PartialEq<&str> for Hint {
+    fn eq(&self, text: &&str) -> bool {
+        self.to_data() == *text
     }
 }

@@ -14,6 +14,7 @@ use std::fmt;
 
 use super::comparison::Lowering;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Slot, format_values};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod;
@@ -64,7 +65,7 @@ pub enum Objection {
     /// The branch touches the source, which cannot be read for this reason.
     Unreadable(String),
     /// Only against a merge: `adopt` would refuse to hold the workload, for this reason.
-    NotHeldNow(String),
+    NotHeldNow(Hint),
     /// Only against a merge.
     Unvalidated(Unvalidated),
     /// Only with `--require-canary`.
@@ -142,52 +143,46 @@ impl Objection {
             Self::UnknownRevision(_) => "UnknownRevision",
         }
     }
-}
 
-impl fmt::Display for Objection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
+    pub(crate) fn message(&self) -> Hint {
+        let text = match self {
             Self::RequestAboveLimit { container, request, limit } => {
-                write!(f, "the branch sets {request} of {container} above {limit}, which cannot be deployed")
+                format!("the branch sets {request} of {container} above {limit}, which cannot be deployed")
             }
             Self::Stale(values) => {
                 let values = values.iter().map(ToString::to_string).collect::<Vec<_>>();
-                write!(f, "the branch is stale: {}", values.join("; "))
+                format!("the branch is stale: {}", values.join("; "))
             }
             Self::Rejected(rejections) => {
                 let describe = |one: &RejectedValues| format!("{}, but {}", format_values(&one.values), one.reason);
-                write!(f, "the branch sets {}", rejections.iter().map(describe).collect::<Vec<_>>().join("; and "))
+                format!("the branch sets {}", rejections.iter().map(describe).collect::<Vec<_>>().join("; and "))
             }
             Self::ReplacedUpstream { upstream, values } => {
-                write!(f, "HEAD has {}, which {upstream} has replaced", format_values(values))
+                format!("HEAD has {}, which {upstream} has replaced", format_values(values))
             }
             Self::EmptyUndo { deployed_branch, values, .. } => {
                 let values = format_values(values);
-                write!(
-                    f,
+                format!(
                     "rolled-back values ({values}) were deployed, and a merge of this branch into {deployed_branch} undoes nothing"
                 )
             }
             Self::LostIncrease(lost) => {
-                write!(
-                    f,
-                    "the merge takes away an increase that git does not have, and lowers {}",
-                    Lowering::list(lost)
-                )
+                format!("the merge takes away an increase that git does not have, and lowers {}", Lowering::list(lost))
             }
-            Self::NoPods(values) => write!(f, "it has no pods on which a run could validate {}", format_values(values)),
-            Self::Unhealthy { pods, .. } => f.write_str(&recheck::describe(pods).unwrap_or_default()),
-            Self::NotAdmitted { objection, .. } => objection.fmt(f),
-            Self::NotHeldNow(reason) => write!(f, "the merge has to wait: {reason}"),
-            Self::Unreadable(reason) => write!(f, "its source cannot be read: {reason}"),
-            Self::Unvalidated(unvalidated) => unvalidated.fmt(f),
-            Self::BelowPin(violations) => f.write_str(&violations.join("; ")),
-            Self::UnknownRevision(name) => write!(f, "revision {name} may have a cut, and this clone lacks it"),
-            Self::UntestedCut(cut) => write!(f, "a cut cannot be tested: {cut}"),
+            Self::NoPods(values) => format!("it has no pods on which a run could validate {}", format_values(values)),
+            Self::Unhealthy { pods, .. } => recheck::describe(pods).unwrap_or_default(),
+            Self::NotAdmitted { objection, .. } => objection.to_string(),
+            Self::NotHeldNow(reason) => return hint!["the merge has to wait: ", reason],
+            Self::Unreadable(reason) => format!("its source cannot be read: {reason}"),
+            Self::Unvalidated(unvalidated) => unvalidated.to_string(),
+            Self::BelowPin(violations) => violations.join("; "),
+            Self::UnknownRevision(name) => format!("revision {name} may have a cut, and this clone lacks it"),
+            Self::UntestedCut(cut) => format!("a cut cannot be tested: {cut}"),
             Self::NotOnBranch { run, values } => {
-                write!(f, "the branch lacks validated values of run {run} ({})", format_values(values))
+                format!("the branch lacks validated values of run {run} ({})", format_values(values))
             }
-        }
+        };
+        text.into()
     }
 }
 

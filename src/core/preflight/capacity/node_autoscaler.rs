@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
-use crate::core::model::suggestion::command;
 use crate::core::model::suggestion::keeping::owner_advice;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::persist::Persist;
 
@@ -26,7 +26,7 @@ impl fmt::Display for NodeAutoscaler {
 impl NodeAutoscaler {
     /// A warning that rescheduled pods lose the values. `None` with `--persist`, if the values are already in the
     /// template, or if the workload is a Job.
-    pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
+    pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<Hint> {
         let reference = &workload.reference;
         let from_template = template_differences(target, &workload.template);
         // A running Job's pods are not rescheduled. Nor are a DaemonSet's, but those on new nodes use the template.
@@ -34,18 +34,21 @@ impl NodeAutoscaler {
             return None;
         }
         let advice = match (workload.owner(), workload.managed_by) {
-            (Some(owner), _) => owner_advice(&owner),
-            _ if !reference.kind.rolls_out_template() => "set them in the template to keep them".to_owned(),
+            (Some(owner), _) => owner_advice(&owner).into(),
+            _ if !reference.kind.rolls_out_template() => "set them in the template to keep them".into(),
             (None, Some(tool)) => {
-                format!("`{}` writes them into {}", command("commit", reference).to_data(), tool.source())
+                hint!["`", command("commit", reference), format!("` writes them into {}", tool.source())]
             }
-            (None, None) => "--persist=adopt keeps them".to_owned(),
+            (None, None) => "--persist=adopt keeps them".into(),
         };
-        Some(format!(
-            "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
-             values; {advice}",
-            format_values(&from_template)
-        ))
+        Some(hint![
+            format!(
+                "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \
+             values; ",
+                format_values(&from_template)
+            ),
+            advice
+        ])
     }
 }
 
@@ -79,6 +82,6 @@ mod tests {
         let workload = WorkloadView { managed_by, ..workload("requests.cpu=100m") };
         let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
         let reported = NodeAutoscaler::Karpenter.warning(&workload, &target, persist);
-        assert_eq!(reported, (!advice.is_empty()).then(|| format!("{PREFIX}{advice}")));
+        assert_eq!(reported.as_ref().map(Hint::to_data), (!advice.is_empty()).then(|| format!("{PREFIX}{advice}")));
     }
 }

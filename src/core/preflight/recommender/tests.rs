@@ -38,7 +38,7 @@ fn a_cut_as_deep_as_a_denied_one_is_left_out(#[case] events: &str, #[case] milli
     let mut notices = Vec::new();
     let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
     assert_eq!(*fitted.containers() == recommended, is_kept);
-    assert_eq!(notices.concat().contains("the cut to 200m in run 1 was denied"), !is_kept);
+    assert_eq!(Hint::join(notices, "").to_data().contains("the cut to 200m in run 1 was denied"), !is_kept);
 }
 
 #[rstest]
@@ -93,8 +93,11 @@ fn requests_are_capped_before_limits_are_scaled_and_autoscaled_values_dropped() 
     let fitted = inputs.fit(&recommended, &options, &mut notices).unwrap();
     assert_eq!(fitted.containers(), &containers(&[("app", "requests.memory=256Mi,limits.memory=512Mi")]));
     assert_eq!(notices.len(), 2, "{notices:?}");
-    assert!(notices[0].starts_with("vpa.yaml adjusted to the LimitRange of namespace shop"), "{notices:?}");
-    assert!(notices[1].starts_with("skipped from vpa.yaml: app: requests.cpu 250m, limits.cpu 500m"), "{notices:?}");
+    assert!(notices[0].to_data().starts_with("vpa.yaml adjusted to the LimitRange of namespace shop"), "{notices:?}");
+    assert!(
+        notices[1].to_data().starts_with("skipped from vpa.yaml: app: requests.cpu 250m, limits.cpu 500m"),
+        "{notices:?}"
+    );
 }
 
 #[test]

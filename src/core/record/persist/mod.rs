@@ -34,6 +34,8 @@ pub use template::TemplateResources;
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::model::suggestion::Hint;
+
 /// Template annotation, set by the policy: the revision whose values all managed containers have.
 pub(crate) const REVISION: &str = "kapr.dev/revision";
 /// Annotation whose value `off` disables the template and warning policies if it is on the workload, and the pod policy
@@ -70,7 +72,7 @@ pub enum PersistOutcome {
     /// The template has the values.
     InTemplate,
     /// Persistence failed. `policy_may_remain` is set if the objects already written could not be removed.
-    Failed { message: String, policy_may_remain: bool },
+    Failed { message: Hint, policy_may_remain: bool },
 }
 
 impl Persist {

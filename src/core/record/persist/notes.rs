@@ -3,7 +3,7 @@
 
 use super::Persist;
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Persistence, Record};
 
@@ -14,10 +14,10 @@ pub(crate) fn notes(
     workload: &WorkloadView,
     target: &ContainerResources,
     persist: Persist,
-) -> Vec<String> {
+) -> Vec<Hint> {
     let note =
         record.compacted.persistence.as_ref().map(|persistence| new_pods_note(persistence, workload, target, persist));
-    note.into_iter().chain(drift_warning(workload, persist)).collect()
+    note.into_iter().map(Hint::from).chain(drift_warning(workload, persist)).collect()
 }
 
 fn new_pods_note(
@@ -43,20 +43,24 @@ fn new_pods_note(
 }
 
 /// Warns that a policy makes the template drift from the deployment tool's source.
-fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
+fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<Hint> {
     let managed_by =
         workload.managed_by.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
     if workload.owner().is_some() {
         return None;
     }
     let (reference, source) = (&workload.reference, managed_by.source());
-    Some(format!(
-        "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \
-             Instead, `{}` writes the validated values to {source}, and `{} -- COMMAND` deploys them without a restart",
-        persist.name(),
-        command("commit", reference).to_data(),
-        command("adopt", reference).to_data()
-    ))
+    Some(hint![
+        format!(
+            "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \
+             Instead, `",
+            persist.name()
+        ),
+        command("commit", reference),
+        format!("` writes the validated values to {source}, and `"),
+        command("adopt", reference),
+        " -- COMMAND` deploys them without a restart"
+    ])
 }
 
 #[cfg(test)]

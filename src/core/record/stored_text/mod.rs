@@ -5,4 +5,5 @@
 pub(crate) mod causes;
 mod caveats;
 pub(crate) mod commits;
+pub(crate) mod policy_warnings;
 pub(crate) mod responders;

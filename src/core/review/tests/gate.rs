@@ -1,6 +1,7 @@
 //! Every state of the checkout and every decision, for every command.
 
 use super::*;
+use crate::core::model::suggestion::Hint;
 use crate::core::preflight::branch::values::UpstreamValues;
 use crate::core::preflight::next_pod::{self, Object};
 use crate::core::record::evidence::recheck::UnhealthyPod;
@@ -51,7 +52,7 @@ fn not_admitted(review: Review) -> Review {
     review.under(Conditions { admission, ..Conditions::default() })
 }
 
-fn unheld(review: Review, obstacle: fn(String) -> HoldObstacle) -> Review {
+fn unheld(review: Review, obstacle: fn(Hint) -> HoldObstacle) -> Review {
     review.under(Conditions { obstacle: Some(obstacle("a reason".into())), ..Conditions::default() })
 }
 

@@ -6,6 +6,7 @@ use super::snapshot::{WorkloadSnapshot, exact_template_digest};
 use super::{argo, preparation};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::{Hint, Program, Suggestion, hint};
 use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::persist::ResourceBlocks;
@@ -17,7 +18,7 @@ pub(crate) enum AdoptionPlan {
     /// The controller has not observed the current generation; retry.
     NotObserved,
     /// The reason, worded to follow the workload's name.
-    Refused(String),
+    Refused(Hint),
 }
 
 /// Plans to overlay `values` on the template's resources.
@@ -30,19 +31,19 @@ pub(crate) fn plan_adoption(
         return AdoptionPlan::Refused("has a template that cannot be read".into());
     };
     if let Some(reason) = foreign_template(snapshot) {
-        return AdoptionPlan::Refused(format!("{reason}: change that workload"));
+        return AdoptionPlan::Refused(format!("{reason}: change that workload").into());
     }
     let (mut desired, mut previous) = (ResourceBlocks::new(), ResourceBlocks::new());
     for (name, container_values) in values {
         let Some(block) = template.get(name) else {
-            return AdoptionPlan::Refused(format!("has no container {name} in its template"));
+            return AdoptionPlan::Refused(format!("has no container {name} in its template").into());
         };
         previous.insert(name.clone(), block.clone());
         desired
             .insert(name.clone(), block.with_values(&container_values.without_requests_implied_by(&[block.values()])));
     }
     match (plan_change(snapshot, desired, previous, manifest_deadline), stalled_partition(snapshot)) {
-        (AdoptionPlan::Adoption(_), Some(reason)) => AdoptionPlan::Refused(reason),
+        (AdoptionPlan::Adoption(_), Some(reason)) => AdoptionPlan::Refused(reason.into()),
         (plan, _) => plan,
     }
 }
@@ -51,7 +52,7 @@ pub(crate) fn plan_adoption(
 pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
     let template = snapshot.template().filter(|template| earlier.has_reached(template))?;
     if let Some(deployer) = &template.deployer {
-        let reason = format!("is managed by {}", deployer.tool);
+        let reason = format!("is managed by {}", deployer.tool).into();
         return Some(AdoptionPlan::Refused(reason));
     }
     Some(match plan_change(snapshot, earlier.previous.clone(), earlier.desired.clone(), None) {
@@ -67,12 +68,15 @@ fn plan_change(
     manifest_deadline: Option<Timestamp>,
 ) -> AdoptionPlan {
     if let Some(reason) = unsupported_strategy(snapshot) {
-        return AdoptionPlan::Refused(format!("{reason}; change its manifest instead, which replaces the pods"));
+        return AdoptionPlan::Refused(format!("{reason}; change its manifest instead, which replaces the pods").into());
     }
     if snapshot.kind.hold_method() == Some(HoldMethod::Pause) && snapshot.is_held() {
-        let resume =
-            if snapshot.kind.is_argo_rollout() { "kubectl argo rollouts promote" } else { "kubectl rollout resume" };
-        return AdoptionPlan::Refused(format!("is paused: run `{resume}` first"));
+        let resume = if snapshot.kind.is_argo_rollout() {
+            Suggestion::of(Program::ArgoRollouts, "promote")
+        } else {
+            Suggestion::kubectl("rollout").operand("resume")
+        };
+        return AdoptionPlan::Refused(hint!["is paused: run `", resume, "` first"]);
     }
     if !snapshot.is_observed() {
         return AdoptionPlan::NotObserved;
@@ -96,14 +100,14 @@ fn plan_change(
         return plan_preparation(adoption, snapshot);
     }
     match argo::template_mismatch(snapshot, &adoption) {
-        Some(reason) => AdoptionPlan::Refused(reason),
+        Some(reason) => AdoptionPlan::Refused(reason.into()),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
 }
 
 fn plan_preparation(adoption: Adoption, snapshot: &WorkloadSnapshot) -> AdoptionPlan {
     if let Some(obstacle) = snapshot.preparation_obstacle() {
-        return AdoptionPlan::Refused(format!("cannot be held, and {obstacle}"));
+        return AdoptionPlan::Refused(format!("cannot be held, and {obstacle}").into());
     }
     match preparation::plan(&adoption, snapshot) {
         Some(plan) => AdoptionPlan::Adoption(Box::new(Adoption { preparation: Some(Box::new(plan)), ..adoption })),
@@ -152,32 +156,37 @@ fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
 
 /// Refuses a rollout in progress, because pods of an older template would count as up to date. Also refuses the kinds
 /// that never roll out a template change.
-fn rollout_in_progress(snapshot: &WorkloadSnapshot, adopted: &ResourceBlocks) -> Option<String> {
+fn rollout_in_progress(snapshot: &WorkloadSnapshot, adopted: &ResourceBlocks) -> Option<Hint> {
     match snapshot.kind {
         WorkloadKind::Deployment => {
             let (template, digest) = (snapshot.template()?, snapshot.template_digest(adopted));
             let has_one_replica_set = snapshot.active_replica_sets().count() <= 1;
             let is_current =
                 snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, adopted));
-            let reason = "has a rollout in progress: wait for it with `kubectl rollout status`";
-            (!has_one_replica_set || !is_current).then(|| reason.to_owned())
+            let reason = hint![
+                "has a rollout in progress: wait for it with `",
+                Suggestion::kubectl("rollout").operand("status"),
+                "`"
+            ];
+            (!has_one_replica_set || !is_current).then_some(reason)
         }
         WorkloadKind::Rollout => {
-            let reason = "is in the middle of an update: wait for it with `kubectl argo rollouts status`";
-            (!argo::is_fully_promoted(snapshot)).then(|| reason.to_owned())
+            let status = Suggestion::of(Program::ArgoRollouts, "status");
+            let reason = hint!["is in the middle of an update: wait for it with `", status, "`"];
+            (!argo::is_fully_promoted(snapshot)).then_some(reason)
         }
         WorkloadKind::StatefulSet | WorkloadKind::DaemonSet => {
             let older = snapshot.outdated_pods().map(|pod| &*pod.name).collect::<Vec<_>>();
             let names = (!older.is_empty()).then(|| name_list(older, 1))?;
             let reason = match (snapshot.strategy()["type"].as_str(), snapshot.partition()) {
-                (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted",
-                (_, Some(1..)) => "its partition excludes them",
-                _ => "wait for the rollout with `kubectl rollout status`",
+                (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted".into(),
+                (_, Some(1..)) => "its partition excludes them".into(),
+                _ => hint!["wait for the rollout with `", Suggestion::kubectl("rollout").operand("status"), "`"],
             };
-            Some(format!("has pods of an older template ({names}): {reason}"))
+            Some(hint![format!("has pods of an older template ({names}): "), reason])
         }
         WorkloadKind::ReplicaSet | WorkloadKind::Job | WorkloadKind::CronJob | WorkloadKind::Custom(_) => {
-            Some("does not roll out template changes: put the values into its manifest".to_owned())
+            Some("does not roll out template changes: put the values into its manifest".into())
         }
     }
 }

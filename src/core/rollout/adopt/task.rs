@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::adoption::Adoption;
 
@@ -55,7 +56,7 @@ impl AdoptionRequest {
 pub struct AdoptionResponse {
     pub outcome: AdoptionOutcome,
     /// Why the suspended policies could not be resumed or removed. They have no effect then.
-    pub policy_error: Option<String>,
+    pub policy_error: Option<Hint>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -83,7 +84,7 @@ pub enum AdoptionOutcome {
     /// has the old values.
     Released { why: String, has_desired_values: bool },
     /// Refused before any change.
-    Refused(String),
+    Refused(Hint),
     /// Cannot continue; the workload may still be held.
     Stuck(String),
     /// The deadline passed, or the adoption was canceled, before the manifest was applied.

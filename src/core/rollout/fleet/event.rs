@@ -11,7 +11,7 @@ pub use super::requests_delta::RequestsDelta;
 use crate::core::analysis::auto;
 use crate::core::analysis::usage::{UsageHistory, UsageRisk};
 use crate::core::base::exit::Exit;
-use crate::core::model::suggestion::{Purpose, Suggestion};
+use crate::core::model::suggestion::{Hint, Purpose, Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::StartupWarning;
@@ -68,7 +68,7 @@ pub(crate) struct FleetMember {
     pub evaluator_notice: Option<usize>,
     /// The warnings that the prompt for this workload alone would have.
     #[serde(skip)]
-    pub notes: Vec<String>,
+    pub notes: Vec<Hint>,
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,
     /// Usage history of its containers, if requested.
@@ -76,7 +76,7 @@ pub(crate) struct FleetMember {
     pub history: Vec<UsageHistory>,
     /// A predicted problem with the rollout: pods that would be too large, or else a capacity shortage.
     #[serde(skip)]
-    pub warning: Option<String>,
+    pub warning: Option<Hint>,
     /// A warning that startup at the new values is untested, or that `--verify-startup=replace` causes downtime.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub startup_warning: Option<StartupWarning>,
@@ -160,9 +160,10 @@ impl FleetMember {
         let shortage = preflight.shortages().first().map(ToString::to_string);
         let ((policy, not_checked), is_single) =
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
-        let mut notes = [preflight.input_warnings.clone(), preflight.prompt_warnings(spec).into_texts()].concat();
+        let mut notes = preflight.input_warnings.iter().map(Hint::from).collect::<Vec<_>>();
+        notes.extend(preflight.prompt_warnings(spec).into_texts());
         if preflight.is_urgent() {
-            notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(str::to_owned));
+            notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(Hint::from));
         }
         Self {
             workload: preflight.workload.reference.clone(),
@@ -196,7 +197,11 @@ impl FleetMember {
             uses_approval: false,
             is_adopting: false,
             other_decreases: Vec::new(),
-            warning: preflight.too_large_warning(spec).or(shortage).or_else(|| preflight.next_pod.warning()),
+            warning: preflight
+                .too_large_warning(spec)
+                .or(shortage)
+                .or_else(|| preflight.next_pod.warning())
+                .map(Hint::from),
             startup_warning: preflight.safety.startup_warning.clone(),
         }
     }
@@ -212,13 +217,13 @@ impl FleetMember {
     }
 
     /// The predicted problem, or else the first warning from the riskiest usage history.
-    pub(crate) fn main_warning(&self) -> Option<String> {
+    pub(crate) fn main_warning(&self) -> Option<Hint> {
         if self.warning.is_some() {
             return self.warning.clone();
         }
         let worst = self.history.iter().max_by_key(|history| (history.risk(), history.risks().len()))?;
         let (_, message) = worst.findings().into_iter().find(|(is_warning, _)| *is_warning)?;
-        Some(format!("container {}: {message}", worst.container))
+        Some(format!("container {}: {message}", worst.container).into())
     }
 }
 
@@ -256,7 +261,7 @@ pub(crate) enum FleetEvent {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WorkloadOutcome {
     pub outcome: Outcome,
-    pub reason: String,
+    pub reason: Hint,
     /// The run's first suggested command.
     pub next: Option<Suggestion>,
     /// The flags of the follow-up check, if the run suggests one.
@@ -289,14 +294,14 @@ impl Serialize for WorkloadOutcome {
 struct Fields<'a> {
     exit_code: Exit,
     outcome: &'static str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    reason: &'a str,
+    #[serde(skip_serializing_if = "Hint::is_empty")]
+    reason: &'a Hint,
     #[serde(skip_serializing_if = "Option::is_none")]
     check_scope: Option<&'a CheckScope>,
 }
 
 impl WorkloadOutcome {
-    pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
+    pub(crate) fn new(outcome: Outcome, reason: impl Into<Hint>) -> Self {
         Self {
             outcome,
             reason: reason.into(),
@@ -314,7 +319,7 @@ impl WorkloadOutcome {
     /// Harm of unknown cause may come from another workload's new values.
     pub(crate) fn name_other_changes(&mut self, others: &[String]) {
         if self.is_cause_unknown && !others.is_empty() {
-            self.reason = format!("{}; also changed at that time: {}", self.reason, others.join(", "));
+            self.reason = hint![&self.reason, "; also changed at that time: ", others.join(", ")];
         }
     }
 
@@ -356,7 +361,7 @@ impl WorkloadOutcome {
         let checks = Some(Box::new((result.checks, result.check_scope.clone())));
         Self {
             outcome: result.outcome.clone(),
-            reason,
+            reason: reason.into(),
             next: result.next.iter().find(|next| next.purpose != Purpose::KeepEarlier && !next.measures()).cloned(),
             follow_up_flags: result
                 .next

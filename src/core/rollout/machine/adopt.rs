@@ -13,6 +13,7 @@ use crate::core::base::level::Level;
 use crate::core::base::time::ConnectedInstant;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
+use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::adoption::{Adoption, AdoptionState};
 use crate::core::record::journal::{Entry, ExclusionReason, Stage};
@@ -86,7 +87,7 @@ impl Rollout {
                 self.adopting.deferred_stop.get_or_insert(StopReason::TimedOut);
                 return self.fail_adoption("no manifest with these values was applied", out);
             }
-            AdoptionOutcome::Refused(message) => out.warn(not_persisted_warning(&message)),
+            AdoptionOutcome::Refused(message) => out.warn(not_persisted_warning(message)),
             AdoptionOutcome::Released { why, .. } => out.warn(forced_release_warning(&self.workload, &why)),
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_undoing => {}
             AdoptionOutcome::NothingToUndo => {}
@@ -130,7 +131,7 @@ impl Rollout {
         }
 
         let is_direct = adoption.manifest_deadline.is_none();
-        let mut report = |level, message: &str| out.events.push(Event::Notice { level, message: message.to_owned() });
+        let mut report = |level, message: &str| out.events.push(Event::Notice { level, message: message.into() });
         if self.workload.kind.has_replica_sets() {
             let message =
                 "no revision was created, so `rollout undo` would return to the previous deploy, not to the old values";
@@ -232,7 +233,7 @@ impl Rollout {
                 // The result says what to do about a template that comes from a manifest.
                 let is_ours = observation.workload.managed_by().is_none();
                 if is_ours {
-                    out.warn(format!("the template is unchanged: {message}"));
+                    out.warn(hint!["the template is unchanged: ", message]);
                 }
                 self.end_undo(Some(&adoption).filter(|_| is_ours), out);
             }
@@ -369,6 +370,6 @@ fn forced_release_warning(workload: &WorkloadRef, why: &str) -> String {
     format!("{workload} was released before its template was restored, so its pods may be replaced: {why}")
 }
 
-fn not_persisted_warning(message: &str) -> String {
-    format!("the values are not persisted: {message}")
+fn not_persisted_warning(message: impl Into<Hint>) -> Hint {
+    hint!["the values are not persisted: ", message.into()]
 }

@@ -7,6 +7,7 @@ use super::reconciler::{PendingOutput, Rollout};
 use super::result::current_template;
 use crate::core::base::level::Level;
 use crate::core::model::pod::PodView;
+use crate::core::model::suggestion::hint;
 use crate::core::record::journal::Entry;
 use crate::core::record::persist::{Persist, PersistOutcome, PersistRequest};
 use crate::core::record::run::outcome::RunOutcome;
@@ -25,7 +26,7 @@ pub(super) fn outcome(
             (RunOutcome::Persisted, Some(Entry::Persisted { revision }), None)
         }
         PersistOutcome::Failed { message, policy_may_remain } => {
-            let message = format!("the values are not persisted: {message}");
+            let message = hint!["the values are not persisted: ", message];
             let notice = Event::Notice { level: Level::Warning, message };
             let cleared = (!policy_may_remain).then_some(Entry::PersistenceCleared);
             (RunOutcome::ValidatedWithoutPersistence, cleared, Some(notice))
@@ -119,14 +120,16 @@ pub(super) fn restore_removed_policy(
         // `InTemplate` is not recorded here: the next command that reads the template records it.
         Some(PersistOutcome::Pending | PersistOutcome::InTemplate) => {
             out.entries.push(Entry::PersistenceRestored);
-            let message = format!("restored the admission policy of revision {revision}");
+            let message = format!("restored the admission policy of revision {revision}").into();
             (RestoreState::Restored, Level::Info, message)
         }
         Some(PersistOutcome::Failed { message, policy_may_remain }) => {
             let verb = if *policy_may_remain { "may no longer be" } else { "is no longer" };
-            let message = format!(
-                "revision {revision} {verb} persisted: {message}; to restore it, roll out its values with --persist"
-            );
+            let message = hint![
+                format!("revision {revision} {verb} persisted: "),
+                message,
+                "; to restore it, roll out its values with --persist"
+            ];
             (RestoreState::Failed, Level::Warning, message)
         }
     };

@@ -28,6 +28,7 @@ use crate::core::base::level::Level;
 use crate::core::base::time::{ConnectedInstant, Deadlines, elapsed};
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::pod::{PodUid, Target};
+use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::capacity::preemption;
 use crate::core::record::journal::{CompactedHistory, Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
@@ -132,11 +133,11 @@ pub(crate) struct PendingOutput {
 
 impl PendingOutput {
     pub(super) fn info(&mut self, message: String) {
-        self.events.push(Event::Notice { level: Level::Info, message });
+        self.events.push(Event::Notice { level: Level::Info, message: message.into() });
     }
 
-    pub(super) fn warn(&mut self, message: String) {
-        self.events.push(Event::Notice { level: Level::Warning, message });
+    pub(super) fn warn(&mut self, message: impl Into<Hint>) {
+        self.events.push(Event::Notice { level: Level::Warning, message: message.into() });
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) struct RunReport {
     /// When the run first ended. For a stopped run, the time of its last entry; for one in progress, now.
     pub until: jiff::Timestamp,
     /// The command that resumes an interrupted run.
-    pub resume: Option<String>,
+    pub resume: Option<Suggestion>,
     /// The other recorded runs, newest first.
     pub other_runs: Vec<(HistoryEntry, RunEffect)>,
 }
@@ -159,7 +159,7 @@ pub(crate) enum NewPodValues {
 /// The command that rolls the run back, or why there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum RollbackOption {
-    Command(String),
+    Command(Box<Suggestion>),
     /// Already rolled back.
     Nothing,
     /// Only the last run, which has this number, can be rolled back.
@@ -249,7 +249,7 @@ impl RunReport {
                 .first_ended()
                 .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload).to_data()),
+            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload)),
             other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),
             history_entry,
             status,
@@ -414,7 +414,7 @@ fn rollback_option(
     let next_step = undo.as_ref().and_then(|undo| undo.commands().into_iter().next());
 
     if let Some(step) = next_step.filter(|_| check.is_some_and(FinalCheck::keeps_values)) {
-        RollbackOption::Command(step.to_data())
+        RollbackOption::Command(Box::new(step))
     } else if check.is_some_and(FinalCheck::template_keeps_values) {
         RollbackOption::InTemplate
     } else if *inputs.live == LiveWorkload::Gone {
@@ -424,7 +424,7 @@ fn rollback_option(
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
     } else if undo.map_or_else(|| last.is_some_and(can_roll_back), |undo| undo.can_roll_back()) {
-        RollbackOption::Command(command("rollback", inputs.workload).to_data())
+        RollbackOption::Command(Box::new(command("rollback", inputs.workload)))
     } else {
         RollbackOption::InTemplate
     }

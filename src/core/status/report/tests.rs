@@ -226,7 +226,8 @@ fn the_report_says_whether_new_pods_get_the_values(#[case] template: &str, #[cas
             .map_or_else(|| format!("{:?}", run_report.new_pods), crate::core::model::suggestion::Suggestion::to_data),
         want
     );
-    assert_eq!(run_report.undo, RollbackOption::Command("kubectl kapr rollback deployment/web -n shop".into()));
+    let RollbackOption::Command(undo) = &run_report.undo else { panic!("{:?}", run_report.undo) };
+    assert_eq!(undo.to_data(), "kubectl kapr rollback deployment/web -n shop");
 }
 
 #[test]

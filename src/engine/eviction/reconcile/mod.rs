@@ -42,6 +42,7 @@ use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::Route;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::{PodUid, Target};
+use crate::core::model::suggestion::Hint;
 use crate::engine::sleep_until_deadline;
 
 /// Timeout for withdrawing all evictions after the command begins to stop.
@@ -106,7 +107,8 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
                 slot.pod_move = Some(PodMove::new(deployment.clone()));
             }
             if let Some(message) = spec.refused.get(&target.uid).cloned() {
-                slot.eviction.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+                slot.eviction.desired =
+                    DesiredEviction::Finished(PodEvictionOutcome::Refused { message: message.into() });
             }
             (target.uid.clone(), slot)
         };
@@ -179,8 +181,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         (self.on_event)(self.runner.clock.now(), event);
     }
 
-    fn notice(&mut self, level: Level, message: String) {
-        self.emit(&Event::Notice { level, message });
+    fn notice(&mut self, level: Level, message: impl Into<Hint>) {
+        self.emit(&Event::Notice { level, message: message.into() });
     }
 
     fn is_done(&self, now: Timestamp, synced: bool) -> bool {

@@ -10,7 +10,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::engine::eviction::OnResponderFailure;
 use crate::engine::eviction::pod_slot::PodSlot;
 
@@ -41,8 +41,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             && let Some(evict) = self.eviction_of_left_pods()
         {
             let names = waiting.join(", ");
-            let advice = format!("to finish without a surge, press Ctrl-C and run: {}", evict.to_data());
-            self.notice(Level::Warning, format!("no node takes the replacement of {names}; {advice}"));
+            let advice = hint!["to finish without a surge, press Ctrl-C and run: ", evict];
+            self.notice(Level::Warning, hint![format!("no node takes the replacement of {names}; "), advice]);
         }
     }
 

@@ -20,6 +20,7 @@ use crate::core::eviction::surge::creation::ExtraPods;
 use crate::core::eviction::surge::route::{Route, SurgePolicy, rejected_detachment};
 use crate::core::eviction::surge::{MoveStep, Owners, PodMove, Replicas, Requesters};
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::WorkloadKind;
 use crate::engine::EngineError;
 use crate::engine::eviction::pod_slot::PodSlot;
@@ -242,7 +243,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             && let Some(whereabouts) =
                 slot.pod_move.as_ref().zip(pod).and_then(|(pod_move, pod)| pod_move.whereabouts(pod))
         {
-            *message = format!("{message}; {whereabouts}");
+            *message = hint![&*message, format!("; {whereabouts}")];
         }
         result
     }

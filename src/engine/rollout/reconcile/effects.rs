@@ -203,8 +203,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
         // This process has the only copy of the baselines, so the write is retried without a time limit.
         let written = self.try_append(entries, journal, report).await;
         let now = self.runner.clock.now();
-        let mut warn =
-            |message: &str| report(now, &Event::Notice { level: Level::Warning, message: message.to_owned() });
+        let mut warn = |message: &str| report(now, &Event::Notice { level: Level::Warning, message: message.into() });
         match written {
             None => warn("the record was deleted during the run and may not have been recreated"),
             Some(Ok(AppendResult::Done)) => warn("the record was deleted during the run and has been recreated"),

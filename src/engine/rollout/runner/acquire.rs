@@ -115,7 +115,7 @@ impl<S: Store + Sync> Runner<'_, S> {
                     None => "requested a takeover; waiting for the lease holder to stop".to_owned(),
                     Some(last_seen) => format!("{} was {last_seen}: it may have died", format_holder(holder)),
                 };
-                report(now, &Event::Notice { level: Level::Info, message });
+                report(now, &Event::Notice { level: Level::Info, message: message.into() });
                 return Ok(());
             }
         }

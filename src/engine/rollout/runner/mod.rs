@@ -182,7 +182,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         }
 
         if let Some(message) = intent.apply_to(result, &run.started) {
-            report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+            report(self.clock.now(), &Event::Notice { level: Level::Warning, message: message.into() });
         }
     }
 
@@ -277,7 +277,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             cleared.ok_or_else(|| RunError::LeaseExpired { workload: workload.reference.clone() })??;
         }
         if let Some(message) = journal.take_redaction_warning() {
-            report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+            report(self.clock.now(), &Event::Notice { level: Level::Warning, message: message.into() });
         }
         Ok(Some((journal, resumed)))
     }
@@ -373,7 +373,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         }
         if let Some(revision) = cleared {
             let message = format!("cancelled the pending persistence of revision {revision} for {workload}");
-            report(now, &Event::Notice { level: Level::Info, message });
+            report(now, &Event::Notice { level: Level::Info, message: message.into() });
         }
         Ok(())
     }

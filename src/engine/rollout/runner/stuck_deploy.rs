@@ -28,7 +28,7 @@ impl<S: Store + Sync> Runner<'_, S> {
                 message: format!(
                     "the deploy of {} was stuck, so its template has the old values again; the controller replaces the pods that differ from it",
                     workload.reference
-                ),
+                ).into(),
             },
             Ok(WriteOutcome::Retry) => not_restored("it has just changed"),
             Ok(WriteOutcome::Refused(reason)) => not_restored(&reason),
@@ -63,5 +63,5 @@ impl<S: Store + Sync> Runner<'_, S> {
 }
 
 fn not_restored(reason: &str) -> Event {
-    Event::Notice { level: Level::Warning, message: format!("the template was not restored: {reason}") }
+    Event::Notice { level: Level::Warning, message: format!("the template was not restored: {reason}").into() }
 }

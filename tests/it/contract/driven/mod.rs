@@ -248,7 +248,7 @@ pub async fn deleted_request(cluster: &Cluster) {
     let driver = fixture.drive();
     let initial = fixture.wait_for("pod-1-web AII").await;
     fixture.delete_request(initial["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
-    let message = "its eviction request was withdrawn externally".to_owned();
+    let message = "its eviction request was withdrawn externally".into();
     assert_eq!(driver.end().await.pods[0].outcome, PodEvictionOutcome::NotEvicted { message });
     assert!(fixture.summaries().iter().all(|line| line.starts_with("pod-1-web ")), "{:?}", fixture.summaries());
     assert!(cluster.get_pod("web").await["metadata"]["deletionTimestamp"].is_null());

@@ -361,7 +361,7 @@ async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Ve
         sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
     });
     let mut on_event = |_: jiff::Timestamp, event: &Event| match event {
-        Event::Notice { message, .. } => notices.push(message.clone()),
+        Event::Notice { message, .. } => notices.push(message.to_data()),
         Event::Pod(pod) if pod.state == PodState::Terminating => {
             pending_change.take().into_iter().for_each(|change| sender.send(change).unwrap());
         }
@@ -405,7 +405,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     let mut notices = Vec::new();
     let mut on_event = |_: jiff::Timestamp, event: &Event| {
         if let Event::Notice { message, .. } = event {
-            notices.push(message.clone());
+            notices.push(message.to_data());
         }
     };
     let client = lifecycle(&harness);

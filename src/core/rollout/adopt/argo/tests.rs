@@ -41,7 +41,7 @@ fn rollout() -> WorkloadSnapshot {
 fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
-        AdoptionPlan::Refused(reason) => Err(reason),
+        AdoptionPlan::Refused(reason) => Err(reason.to_data()),
         AdoptionPlan::NotObserved => panic!("not observed"),
     }
 }

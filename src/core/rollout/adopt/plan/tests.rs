@@ -33,7 +33,7 @@ fn deployment(cpu: &str, replica_set_cpu: &str) -> WorkloadSnapshot {
 fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     match plan_adoption(snapshot, &containers(&[("app", "requests.cpu=30m")]), None) {
         AdoptionPlan::Adoption(adoption) => Ok(*adoption),
-        AdoptionPlan::Refused(reason) => Err(reason),
+        AdoptionPlan::Refused(reason) => Err(reason.to_data()),
         AdoptionPlan::NotObserved => Err("not observed".to_owned()),
     }
 }
@@ -104,14 +104,14 @@ fn undo_requires_the_adopted_values_in_the_template() {
     let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &adopted) else { panic!("no undo plan") };
     assert_eq!((&undo.desired, &undo.previous, undo.is_undo), (&adoption.previous, &adoption.desired, true));
     adopted.workload["spec"]["paused"] = true.into();
-    let paused = "is paused: run `kubectl rollout resume` first".to_owned();
+    let paused = "is paused: run `kubectl rollout resume` first".into();
     assert_eq!(
         plan_undo(&adoption, &adopted),
         Some(AdoptionPlan::Refused(paused)),
         "paused by the user after the adoption"
     );
     adopted.workload["metadata"]["labels"] = json!({"argocd.argoproj.io/instance": "shop"});
-    let reason = "is managed by Argo CD".to_owned();
+    let reason = "is managed by Argo CD".into();
     assert_eq!(plan_undo(&adoption, &adopted), Some(AdoptionPlan::Refused(reason)));
 }
 

@@ -8,7 +8,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::base::time::ConnectedInstant;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::contains_values;
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{command, hint};
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::record::persist::Persist;
@@ -338,8 +338,8 @@ impl Rollout {
             }
             let is_new = pod.created_at.is_some_and(|created| created.as_second() >= self.run.at.as_second());
             let origin = if is_new { "was created during the adoption" } else { "could not be resized" };
-            let remedy = command("evict --off-target", &self.workload).to_data();
-            out.warn(format!("pod {} {origin} and does not have the values; to replace it: {remedy}", pod.name));
+            let remedy = command("evict --off-target", &self.workload);
+            out.warn(hint![format!("pod {} {origin} and does not have the values; to replace it: ", pod.name), remedy]);
         }
         self.adopting.has_outdated_pods = !outdated.is_empty();
         self.finish_adoption(observation, out);

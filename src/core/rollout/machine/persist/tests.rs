@@ -120,7 +120,9 @@ fn a_persistence_failure_leaves_the_run_validated() {
         (result.exit_code(), &result.conclusion),
         (Exit::PartiallyDone.code(), &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
     );
-    assert!(matches!(&output.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
+    assert!(
+        matches!(&output.events[0], Event::Notice { level: Level::Warning, message } if message.to_data().ends_with(": no"))
+    );
 }
 
 #[test]

@@ -199,5 +199,5 @@ fn values_mismatch(pod: &PodView, values: &ContainerResources) -> Option<String>
 }
 
 fn notice(message: &str) -> Event {
-    Event::Notice { level: Level::Info, message: format!("startup check: {message}") }
+    Event::Notice { level: Level::Info, message: format!("startup check: {message}").into() }
 }

@@ -1,0 +1,41 @@
+//! The commands that the plan in a pull request suggests to its reviewers.
+
+use crate::core::model::resources::new_pods::NewPods;
+use crate::core::model::suggestion::{Suggestion, from_git};
+use crate::render::connection_flags::ConnectionFlags;
+use crate::render::review::BranchReview;
+
+/// The paragraphs after the values.
+pub(super) fn advice(branches: &[BranchReview], flags: &ConnectionFlags) -> String {
+    let rollback = flags.message(Suggestion::kapr("rollback").operand("TYPE/NAME").in_namespace("NAMESPACE"));
+    let undo = format!("\nTo undo them, run `{rollback}`; after a merge, also `commit` and `adopt`.\n");
+    if branches.is_empty() {
+        return undo;
+    }
+
+    let objects = branches.iter().flat_map(|branch| &branch.objects);
+    let effects = objects.filter_map(|(_, review)| review.new_pods()).collect::<Vec<_>>();
+    let restarts = if !effects.contains(&NewPods::Replaced) {
+        ""
+    } else if effects.iter().all(|effect| *effect == NewPods::Replaced) {
+        ", and replaces the pods"
+    } else {
+        ", and replaces the pods unless this text says otherwise"
+    };
+    let adopt = flags.message(Suggestion::kapr("adopt"));
+    format!(
+        "{undo}\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
+         `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
+         A merge without `{adopt}` waits for no canary{restarts}.\n"
+    )
+}
+
+/// The command that describes one namespace.
+pub(super) fn details_command(branches: &[BranchReview]) -> Suggestion {
+    let plan = if branches.is_empty() {
+        Suggestion::kapr("plan").operand("NAMESPACE/TYPE/NAME…").with_flags(" -f FILE")
+    } else {
+        from_git("plan", "NAMESPACE")
+    };
+    plan.with_flags(" --history 14d -o markdown")
+}
