@@ -48,7 +48,8 @@ impl<'a> Checked<'a> {
     fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
         let session = target.session;
         let Adoptable { workload, .. } = &target.adoptable;
-        let label = workload.reference.label(args.selection.all_namespaces);
+        let is_elsewhere = workload.reference.namespace != session.connection.namespace;
+        let label = workload.reference.label(is_elsewhere || args.selection.shows_namespaces());
         session.warn(&target.adoptable.warnings(&label));
         session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
 

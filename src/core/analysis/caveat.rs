@@ -68,8 +68,9 @@ impl fmt::Display for GapReason {
             Self::NoPrometheus(reason) => return write!(f, "no Prometheus is configured and {reason}"),
             Self::NoSeries(metric) => return write!(f, "Prometheus has no {metric} series for these pods"),
             Self::NoBuckets(histogram) => {
-return write!(f, "the histogram is not published: {}", Self::NoSeries(format!("{histogram}_bucket")));
-}
+                let buckets = Self::NoSeries(format!("{histogram}_bucket"));
+                return write!(f, "the histogram is not published: {buckets}");
+            }
             Self::NoSeriesAtAll => "Prometheus has no series for these pods",
             Self::NoSeriesWithLabels => "Prometheus has no series for these pods with the labels of --prometheus-label",
             Self::NoRequestMetrics => {
