@@ -236,6 +236,7 @@ fn pod_counts(result: &RunResult) -> String {
     let counts = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
     match result.pods.len() {
         0 => "none was changed".to_owned(),
+        count if counts.get(result.pods[0].state) == count => counts.summary(),
         count => format!("{count}: {}", counts.summary()),
     }
 }

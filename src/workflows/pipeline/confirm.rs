@@ -39,7 +39,10 @@ impl Target<'_> {
         let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
         while ended.outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
-            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None, None)).await? else { break };
+            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None, None)).await? else {
+                write_stderr("the run stays paused, and its resized pods keep the new values\n");
+                break;
+            };
             ended = next;
         }
         Ok(ended)
