@@ -40,6 +40,8 @@ mod holds;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
+mod journeys;
+#[cfg(test)]
 mod json_reference;
 #[cfg(test)]
 mod keep_going;

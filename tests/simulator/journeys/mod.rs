@@ -1,0 +1,11 @@
+//! Journeys of a user, as transcripts: each command, its whole output on a terminal of 80 columns, and its exit code.
+//!
+//! The live view is off, because it erases itself. Each prompt is answered with `y`, unless the journey declines it. A line
+//! with `#` says what has happened between two commands. A journey also asserts the final state of the cluster.
+//!
+//! `INSTA_UPDATE=always cargo test --test simulator journeys` rewrites the transcripts. Read their diff as a user would.
+
+mod checkout;
+mod cluster;
+mod first_steps;
+mod journey;
