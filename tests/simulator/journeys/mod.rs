@@ -5,7 +5,11 @@
 //!
 //! `INSTA_UPDATE=always cargo test --test simulator journeys` rewrites the transcripts. Read their diff as a user would.
 
+mod admission;
+mod adopt;
 mod checkout;
 mod cluster;
+mod connection;
 mod first_steps;
 mod journey;
+mod late_crash;
