@@ -7,9 +7,12 @@
 
 mod admission;
 mod adopt;
+mod branch;
 mod checkout;
+mod clones;
 mod cluster;
 mod connection;
 mod first_steps;
 mod journey;
 mod late_crash;
+mod merged;
