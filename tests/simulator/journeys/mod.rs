@@ -16,3 +16,5 @@ mod first_steps;
 mod journey;
 mod late_crash;
 mod merged;
+mod proposal;
+mod pull_request;
