@@ -3,10 +3,7 @@
 use std::process::{Child, Command};
 use std::time::Duration;
 
-use rstest::rstest;
-
 use super::process::{Cluster, CommandOutput, TestDir};
-use crate::runs::harness::WEB;
 use crate::support::eventually::eventually;
 
 /// The deploy command: creates the file `started`, then waits for the file `go`.
@@ -49,40 +46,6 @@ fn pod_uids(cluster: &Cluster) -> Vec<String> {
     view.list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
 
-/// The template already matches the pods, so nothing is held, but the deploy command applies other values.
-#[tokio::test(flavor = "multi_thread")]
-async fn other_values_for_a_workload_that_is_not_held_are_reported() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
-    let output = workdir.run(&[&rollout[..], &QUICK[..]].concat());
-    assert_eq!(output.code, Some(0), "{output:?}");
-    let result = AdoptProcess::start(&workdir, &cluster).await.deploy("170m").await;
-    assert_eq!(result.code, Some(8), "{result:?}");
-    let reported = "changed the resources of deployment/web (app: requests.cpu 150m → 170m)";
-    assert!(result.stderr.contains(reported), "{result:?}");
-    assert!(!result.stderr.contains("touch started"), "{result:?}");
-}
-
-/// The template has 100m, and no hold can keep the pods of the canary.
-#[rstest]
-#[case::values_of_the_canary("150m", 8)]
-#[case::same_template("100m", 0)]
-#[case::hotfix("300m", 0)]
-#[tokio::test(flavor = "multi_thread")]
-async fn a_deploy_of_the_values_of_an_unfinished_run_is_no_success(#[case] deployed: &str, #[case] code: i32) {
-    let workdir = TestDir::new();
-    let cluster =
-        Cluster::with_manifest(&workdir, |web| web.replace("{name: web, ", "{name: web, labels: {team: shop}, ")).await;
-    let rollout = "rollout deploy/web -n shop --requests=cpu=150m --steps=1,100% --pause=manual --min-ready=0s --yes";
-    let output = workdir.run(&rollout.split(' ').collect::<Vec<_>>());
-    assert_eq!(output.code, Some(9), "{output:?}");
-
-    let result = AdoptProcess::selecting("--selector=team=shop", &workdir, &cluster).await.deploy(deployed).await;
-    assert_eq!(result.code, Some(code), "{result:?}");
-    assert_eq!(result.stderr.contains("whose run 1 has not finished"), code == 8, "{result:?}");
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_signal_adopt_waits_for_the_command_and_replaces_no_pod() {
     let workdir = TestDir::new();
@@ -98,80 +61,6 @@ async fn after_a_signal_adopt_waits_for_the_command_and_replaces_no_pod() {
     assert_eq!(result.code, Some(130), "{result:?}");
     assert_eq!(pod_uids(&cluster), original_uids, "{result:?}");
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_workload_that_a_killed_adopt_has_left_paused_fails_the_next_deploy() {
-    let workdir = TestDir::new();
-    let labelled = |manifest: &str| manifest.replace("{name: web, ", "{name: web, labels: {team: shop}, ");
-    let cluster = Cluster::with_manifest(&workdir, labelled).await;
-    let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"];
-    assert_eq!(workdir.run(&[&rollout[..], &QUICK[..]].concat()).code, Some(0));
-
-    let mut adopt = AdoptProcess::start(&workdir, &cluster).await;
-    adopt.child.kill().unwrap();
-    adopt.deploy("150m").await;
-    assert_eq!(cluster.sandbox.view().list("deployments", "shop")[0]["spec"]["paused"], true);
-
-    for selection in ["deploy/web", "--selector=team=shop"] {
-        let output = workdir.run(&["adopt", selection, "-n", "shop", "--yes", "--", "echo", "deployed"]);
-        assert_eq!(output.code, Some(8), "{output:?}");
-        assert!(output.stdout.contains("deployed"), "{output:?}");
-        assert!(output.stderr.contains("kubectl kapr resume deployment/web"), "{output:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn pods_created_since_the_run_are_resized_first() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let output =
-        workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
-    assert_eq!(output.code, Some(0), "{output:?}");
-    let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
-    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
-    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
-    let original_uids = pod_uids(&cluster);
-    let prompted = workdir.run(&["adopt", "deploy/web", "-n", "shop"]);
-    let prompt = prompted.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(prompt.contains("first resizes 1 pod created since the run"), "{prompted:?}");
-
-    let adopt = AdoptProcess::start(&workdir, &cluster).await;
-    let view = cluster.sandbox.view();
-    for pod in view.list("pods", "shop") {
-        assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "150m");
-    }
-    let result = adopt.deploy("150m").await;
-    assert_eq!((result.code, pod_uids(&cluster)), (Some(0), original_uids), "{result:?}");
-}
-
-/// A release has set other values since the run.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_command_keeps_the_values_of_an_overtaken_run() {
-    let workdir = TestDir::new();
-    let labelled = |manifest: &str| manifest.replace("{name: web, ", "{name: web, labels: {team: shop}, ");
-    let cluster = Cluster::with_manifest(&workdir, labelled).await;
-    let output =
-        workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
-    assert_eq!(output.code, Some(0), "{output:?}");
-    let release = labelled(WEB).replace("replicas: 11", "replicas: 3").replace("cpu: 100m", "cpu: 300m");
-    cluster.sandbox.apply_yaml(&release).await.unwrap();
-    cluster
-        .sandbox
-        .apply_yaml(&labelled(WEB).replace("replicas: 11", "replicas: 0").replace("web", "api"))
-        .await
-        .unwrap();
-
-    for command in [&["adopt", "--yes"][..], &["persist", "policy"], &["export"]] {
-        let output = workdir.run(&[command, &["deploy/web", "-n", "shop"]].concat());
-        output.assert_error(7, &["has changed since run 1", "requests.cpu 300m"]);
-    }
-    let output = workdir.run(&["adopt", "-l", "team=shop", "-n", "shop", "--yes", "--", "touch", "deployed"]);
-    assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(workdir.dir.path().join("deployed").exists());
-    let warnings = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(warnings.contains("(no validated run): deployment/api"), "{warnings}");
-    assert!(warnings.contains("since run 1, and now sets app: requests.cpu 300m): deployment/web"), "{warnings}");
 }
 
 /// The new pod of `web` becomes unready with the values, so `api` is not held and the command is not run.

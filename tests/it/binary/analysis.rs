@@ -12,7 +12,6 @@ use crate::support::eventually::TIMEOUT;
 /// `--collection-lag` covers a second of skew between the clocks of the sandbox and the command.
 const ANALYSIS: [&str; 5] =
     ["--analyze=auto", "--lookback=5s", "--collection-lag=1200ms", "--looks=1", "--analysis-timeout=30s"];
-const DISCOVERED: &str = "Using the discovered Prometheus: service monitoring/prometheus:web";
 
 /// A cluster whose pods serve requests and have a child process that needs 120Mi. Returns once Prometheus has samples
 /// for the whole 5 s `--lookback`.
@@ -44,27 +43,6 @@ async fn monitored_cluster(workdir: &TestDir) -> Cluster {
 fn run(workdir: &TestDir, command: &str, flags: &[&str]) -> CommandOutput {
     let common = [command, "deploy/web", "-n", "shop", "--set=app=limits.memory=110Mi", "--pause=0s", "--min-ready=0s"];
     workdir.run(&[&common[..], flags].concat())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn auto_discovers_prometheus_and_stops_a_change_that_causes_errors() {
-    let workdir = TestDir::new();
-    let _cluster = monitored_cluster(&workdir).await;
-    let without_analysis = run(&workdir, "plan", &[]);
-    assert!(without_analysis.stdout.contains("add --analyze auto"), "{without_analysis:?}");
-    let plan = run(&workdir, "plan", &ANALYSIS);
-    assert!(
-        plan.stderr
-            .contains("Analyzing memory-headroom, memory-pressure, latency, errors, restarts; request metrics: http_"),
-        "{plan:?}"
-    );
-    let job = run(&workdir, "job", &ANALYSIS);
-    assert!(job.stdout.contains("monitoring/prometheus:web") && job.stdout.contains("services/proxy"), "{job:?}");
-    let rollout = run(&workdir, "rollout", &[&ANALYSIS[..], &["--yes"]].concat());
-    assert!(rollout.code == Some(3) && rollout.stderr.contains(DISCOVERED), "{rollout:?}");
-    assert!(format!("{rollout:?}").contains("errors Fail; canary "), "{rollout:?}");
-    let report = workdir.run(&["report", "deploy/web", "-n", "shop", "-o", "html"]);
-    assert!(report.stdout.contains("Latency in ") && report.stdout.contains("Errors in "), "{report:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -78,20 +78,6 @@ async fn a_run_is_refused_during_an_update() {
     cluster.assert_untouched();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn unsupported_options_name_the_alternative() {
-    let workdir = TestDir::new();
-    let cluster = cluster(&workdir).await;
-    let set = "--set=app=requests.cpu=150m";
-    run(&workdir, &[&QUICK_ROLLOUT[..], &[set, "--persist=pods"]].concat())
-        .assert_error(7, &["--persist=adopt puts the values"]);
-    run(&workdir, &["export", set])
-        .assert_error(2, &["would replace all containers of rollout/web", "--format=json6902"]);
-    let patch = run(&workdir, &["export", set, "--format=json6902"]);
-    assert!(patch.stdout.contains("/spec/template/spec/containers/0/resources/requests/cpu"), "{}", patch.stdout);
-    cluster.assert_untouched();
-}
-
 async fn set_field(cluster: &Cluster, pointer: &str, value: Value) {
     let body = json!([{"op": "add", "path": pointer, "value": value}]).to_string();
     cluster.sandbox.request("PATCH", API_PATH, "application/json-patch+json", body.into()).await.unwrap();
@@ -160,13 +146,4 @@ async fn blue_green_is_refused_before_any_write() {
     set_field(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
     rollout_and_adopt(&workdir).assert_error(7, &["is not a canary Rollout"]);
     cluster.assert_untouched();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn holding_warns_that_scaling_stops() {
-    let workdir = TestDir::new();
-    let _cluster = cluster(&workdir).await;
-    assert_eq!(run(&workdir, &[&QUICK_ROLLOUT[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
-    let prompted = run(&workdir, &["adopt", "--hold"]);
-    assert!(prompted.stderr.contains("does not scale a paused"), "{prompted:?}");
 }

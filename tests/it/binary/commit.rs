@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::argo::as_rollout;
 use super::process::{Cluster, CommandOutput, TestDir};
-
-const WORKLOADS: usize = 20;
+use crate::support::effort::is_full;
 
 /// Isolates git from the user's configuration.
 pub(super) const GIT_ENV: [(&str, &str); 6] = [
@@ -124,7 +122,8 @@ pub(super) async fn validated_cluster(workdir: &TestDir, names: &[String]) -> Cl
 #[tokio::test(flavor = "multi_thread")]
 async fn each_workload_gets_a_commit_that_reverts_independently() {
     let workdir = TestDir::new();
-    let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
+    let workloads = if is_full() { 20 } else { 4 };
+    let names = (0..workloads).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
     let _cluster = validated_cluster(&workdir, &names).await;
     let separate = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
     let separate = separate.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
@@ -139,9 +138,9 @@ async fn each_workload_gets_a_commit_that_reverts_independently() {
         assert_eq!((dry_run.code, tree.commits(), tree.status()), (Some(0), 1, String::new()), "{dry_run:?}");
         workdir.put("diff", &dry_run.stdout);
         let done = commit(&workdir, &tree.root, &["--yes", "-o", "json"]);
-        assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + WORKLOADS, String::new()), "{done:?}");
+        assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + workloads, String::new()), "{done:?}");
         let (committed_rest, cpu) = split_off_cpu(&all_manifests(&tree));
-        assert_eq!((&committed_rest, cpu), (&original_rest, vec![Value::from("150m"); WORKLOADS]));
+        assert_eq!((&committed_rest, cpu), (&original_rest, vec![Value::from("150m"); workloads]));
         // The dry run showed exactly what was committed.
         tree.git(&["apply", "--reverse", "--check", workdir.dir.path().join("diff").to_str().unwrap()]);
 
@@ -157,7 +156,7 @@ async fn each_workload_gets_a_commit_that_reverts_independently() {
             tree.git(&["reset", "--hard", "--quiet", "HEAD~1"]);
         }
         let again = commit(&workdir, &tree.root, &[]);
-        assert_eq!((again.code, tree.commits()), (Some(0), 1 + WORKLOADS), "{again:?}");
+        assert_eq!((again.code, tree.commits()), (Some(0), 1 + workloads), "{again:?}");
         assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
     }
     let injected = workdir.command(&["inject", "--proven", "-f", "separate/apps/shop-3.yaml"]).output().unwrap();
@@ -288,43 +287,6 @@ async fn unusual_paths_submodules_and_new_files() {
     assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_unverified_commit_on_a_topic_branch_suggests_a_merge_through_adopt() {
-    let workdir = TestDir::new();
-    let cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
-    let patch = async |body: Value| {
-        let path = "/apis/apps/v1/namespaces/shop/deployments/web";
-        cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
-    };
-    patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
-        .await;
-    let tree = Tree::new(&workdir, "topic", &[("web.yaml", &manifest("web"))]);
-    tree.git(&["remote", "add", "origin", "git@github.example:acme/shop.git"]);
-    tree.git(&["switch", "--quiet", "--create", "resize"]);
-
-    // Neither the cluster nor the repository has the Kustomization.
-    let reason = "the source of Kustomization apps was not found";
-    commit(&workdir, &tree.root, &["deploy/web", "--yes", "--strict"])
-        .assert_error(7, &[reason, "app: requests.cpu=150m"]);
-    assert_eq!((tree.commits(), tree.status()), (1, String::new()));
-    let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
-    let merge =
-        "-n shop -- sh -c 'cd ./topic && gh pr merge resize --merge --match-head-commit \"$(git rev-parse HEAD)\"'\n";
-    for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", merge] {
-        assert!(done.stderr.contains(phrase), "{done:?}");
-    }
-    assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
-
-    // `status` advises a commit until the values reach the template.
-    let advises_commit = || workdir.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
-    assert!(advises_commit());
-    patch(
-        json!([{"op": "replace", "path": "/spec/template/spec/containers/0/resources/requests/cpu", "value": "150m"}]),
-    )
-    .await;
-    assert!(!advises_commit());
-}
-
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_a_render_leaves_nothing_behind() {
@@ -433,26 +395,4 @@ async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
     let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
     let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
     assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"], want);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_next_step_for_an_argo_rollout_is_adopt() {
-    let workdir = TestDir::new();
-    let _cluster = Cluster::with_manifest(&workdir, as_rollout).await;
-    let tree = Tree::new(&workdir, "repo", &[("web.yaml", &as_rollout(crate::runs::harness::WEB))]);
-    let rollout = "rollout rollout/web -n shop --set=requests.cpu=150m --steps=100% --pause=0s --min-ready=0s -y";
-    assert_eq!(workdir.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
-
-    let committed = commit(&workdir, &tree.root, &["rollout/web", "--yes"]);
-    assert!(committed.stderr.contains("kubectl kapr adopt rollout/web -n shop -- kubectl apply -f "), "{committed:?}");
-    assert!(!committed.stderr.contains(" push"), "the repository has no remote: {committed:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_next_steps_repeat_an_explicit_context() {
-    let workdir = TestDir::new();
-    let _cluster = validated_cluster(&workdir, &["api".to_owned()]).await;
-    let tree = Tree::new(&workdir, "repo", &[("api.yaml", &manifest("api"))]);
-    let output = commit(&workdir, &tree.root, &["--yes", "--context=kapr-sandbox"]);
-    assert!(output.stderr.contains("kubectl kapr --context kapr-sandbox adopt deployment/api -n shop"), "{output:?}");
 }

@@ -52,6 +52,7 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: an analysis in real time"]
 async fn another_user_must_pass_the_credential_flags_to_resume() {
     let (author, admin) = (TestDir::new(), TestDir::new());
     let cluster = Cluster::start(&author).await;

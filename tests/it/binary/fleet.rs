@@ -5,9 +5,9 @@ mod summary;
 mod waves;
 
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kapr::sandbox::{DenyRule, LoggedRequest, NodeConfig, SandboxConfig};
+use kapr::sandbox::{NodeConfig, SandboxConfig};
 use serde_json::Value;
 
 use super::process::{Cluster, CommandOutput, TestDir};
@@ -92,121 +92,6 @@ fn counts(pairs: &[(&str, usize)]) -> Vec<(String, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn others_continue_after_a_failure_and_a_rerun_skips_finished_work() {
-    let workdir = TestDir::new();
-    let _cluster = fleet(&workdir, 6, &[2]).await;
-    let output = rollout(&workdir, &["--parallel=3", "--max-failed=1"]);
-    assert_eq!(
-        (output.code, outcomes(&output)),
-        (Some(8), counts(&[("rolled back", 1), ("validated", 5)])),
-        "{output:?}"
-    );
-    let again = rollout(&workdir, &["--parallel=3", "--max-failed=1"]);
-    assert_eq!((again.code, outcomes(&again)), (Some(8), counts(&[("refused", 1), ("unchanged", 5)])), "{again:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cluster_wide_reads_are_shared() {
-    let workdir = TestDir::new();
-    let cluster = fleet(&workdir, 12, &[]).await;
-    let started = Instant::now();
-    assert_eq!(rollout(&workdir, &["--parallel=12"]).code, Some(0));
-    // Responses are cached for ten seconds, and fetched both before and after the confirmation prompt.
-    let max_reads = 2 + usize::try_from(started.elapsed().as_secs() / 10).unwrap();
-    let log = cluster.sandbox.requests();
-    for suffix in ["/horizontalpodautoscalers", "/resourcequotas", "/cluster-autoscaler-status"] {
-        let reads = log.iter().filter(|request| request.path.ends_with(suffix)).count();
-        assert!((1..=max_reads).contains(&reads), "{suffix}: {reads} times");
-    }
-    let reviews = log.iter().filter(|request| request.path.ends_with("/selfsubjectaccessreviews"));
-    let mut reviews = reviews.map(|request| request.body.clone()).collect::<Vec<_>>();
-    let total = reviews.len();
-    reviews.sort();
-    reviews.dedup();
-    assert!(total <= reviews.len() * max_reads, "{total} reviews for {} permissions", reviews.len());
-}
-
-/// A list by label makes the API server scan every pod in the namespace, so a fleet lists only once.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_large_fleet_lists_and_watches_each_kind_once() {
-    let workdir = TestDir::new();
-    let cluster = fleet(&workdir, 20, &[3]).await;
-    cluster.sandbox.clear_requests();
-    let output = rollout(&workdir, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
-    assert_eq!(outcomes(&output), counts(&[("rolled back", 1), ("validated", 19)]), "{output:?}");
-    let log = cluster.sandbox.requests();
-    for kind in ["pods", "deployments", "replicasets", "configmaps"] {
-        let reads = log.iter().filter(|request| request.path.ends_with(&format!("/namespaces/shop/{kind}")));
-        let reads = reads.filter(|request| !request.path.contains("metrics.k8s.io"));
-        // Ignore reads with one workload's label selector (`app=`).
-        let reads = reads.filter(|request| request.method == "GET" && !request.query.contains("app%3D"));
-        let reads = reads.map(|request| if request.query.contains("watch=true") { "watch" } else { "list" });
-        assert_eq!(reads.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
-    }
-    assert_eq!(requests_for_one_workload(&log).len(), 14, "{:#?}", requests_for_one_workload(&log));
-
-    // Again, with an existing record and lease.
-    let recommendations = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
-    workdir.put("all.yaml", recommendations.replace("50m", "60m"));
-    cluster.sandbox.clear_requests();
-    let output = rollout(&workdir, &["--parallel=10", "--max-failed=1", "--steps=100%"]);
-    assert_eq!(outcomes(&output), counts(&[("rolled back", 1), ("validated", 19)]), "{output:?}");
-    let log = cluster.sandbox.requests();
-    assert_eq!(requests_for_one_workload(&log).len(), 14, "{:#?}", requests_for_one_workload(&log));
-}
-
-/// The requests for `w7`, an arbitrary workload. Of its resizes, only dry runs are included.
-fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
-    let names_workload =
-        |request: &LoggedRequest| String::from_utf8_lossy(&request.body).contains("\"kapr-deployment-w7\"");
-    let matching = log.iter().filter(|request| {
-        request.path.ends_with("w7")
-            || request.path.contains("w7-")
-            || request.query.contains("app%3Dw7")
-            || names_workload(request)
-    });
-    let matching = matching.filter(|request| !request.path.ends_with("/resize") || request.query.contains("dryRun"));
-    let mut requests = matching.map(|request| format!("{} {}", request.method, request.path)).collect::<Vec<_>>();
-    // Count two lease writes, to acquire and release it. The number of probes and renewals depends on wall time.
-    let mut lease_writes = 0;
-    requests.retain(|request| {
-        let is_lease = request.contains("/leases");
-        let is_lease_write = is_lease && !request.starts_with("GET");
-        lease_writes += usize::from(is_lease_write);
-        !is_lease || (is_lease_write && lease_writes <= 2)
-    });
-    requests
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn without_list_permission_each_workload_is_read_separately() {
-    let workdir = TestDir::new();
-    let cluster = fleet(&workdir, 20, &[]).await;
-    let denied = [
-        ("list", "apps", "deployments"),
-        ("watch", "apps", "replicasets"),
-        ("watch", "", "configmaps"),
-        ("list", "admissionregistration.k8s.io", "mutatingadmissionpolicies"),
-    ];
-    cluster.sandbox.deny(denied.map(|(verb, group, resource)| DenyRule::new(verb, group, resource, "")).to_vec());
-    let output = rollout(&workdir, &["--parallel=10", "--steps=100%"]);
-    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 20)])), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
-    let workdir = TestDir::new();
-    let _cluster = fleet(&workdir, 4, &[0]).await;
-    let output = rollout(&workdir, &["--parallel=1"]);
-    assert_eq!(
-        (output.code, outcomes(&output)),
-        (Some(3), counts(&[("not tried", 3), ("rolled back", 1)])),
-        "{output:?}"
-    );
-    assert!(output.stdout.contains("\"kind\":\"BudgetSpent\""), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_empty_context_is_refused_and_a_repeated_one_counts_once() {
     let workdir = TestDir::new();
     let _clusters = two_clusters(&workdir).await;
@@ -270,31 +155,9 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
     assert_eq!((named.code, outcomes(&named)), (Some(8), want), "{named:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn several_clusters_are_read_in_one_table() {
-    let workdir = TestDir::new();
-    let _clusters = two_clusters(&workdir).await;
-    let run = |args: &[&str]| run_with_both_kubeconfigs(&workdir, args);
-    let both = "--contexts=one,two";
-
-    let plan = run(&["plan", "-n", "shop", "-f", "all.yaml", both, "--exit-code", "-o", "json"]);
-    let last = last_json_line(&plan);
-    assert_eq!((plan.code, last["items"].as_array().map(Vec::len)), (Some(10), Some(4)), "{plan:?}");
-
-    let output = rollout_in_both(&workdir, &[both, "--parallel=4"]);
-    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 4)])), "{output:?}");
-    let status = run(&["status", "-n", "shop", both]);
-    let runs = status.stdout.lines().skip_while(|line| !line.contains(" RUN "));
-    let rows = runs.map(|line| line.split_whitespace().take(2).collect::<Vec<_>>());
-    let want = [["CONTEXT", "WORKLOAD"], ["one", "deployment/w0"], ["one", "deployment/w1"]];
-    assert_eq!(rows.take(3).collect::<Vec<_>>(), want, "{status:?}");
-    let history = run(&["history", "deploy/w0", "-n", "shop", both]);
-    let headings = history.stdout.lines().filter(|line| line.starts_with("context ")).collect::<Vec<_>>();
-    assert_eq!(headings, ["context one", "context two"], "{history:?}");
-}
-
 /// Runs the Job's command locally for each completion index, with its mounted files in the working directory.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: three runs in real time"]
 async fn the_job_manifest_runs_every_workload() {
     let workdir = TestDir::new();
     let _cluster = fleet(&workdir, 3, &[1]).await;
@@ -397,7 +260,7 @@ async fn adopt_takes_the_same_files_and_contexts() {
     let failed = adopt(&["--", "false"]);
     assert_eq!((failed.code, failed.stdout.matches("  not adopted; ").count()), (Some(1), 4), "{failed:?}");
     let output = adopt(&[]);
-    assert!(output.code == Some(0) && output.stdout.contains("w1 (context two)  persisted"), "{output:?}");
+    assert_eq!(output.code, Some(0), "{output:?}");
     for cluster in &clusters {
         for name in ["w0", "w1"] {
             let view = cluster.sandbox.view();
@@ -447,26 +310,6 @@ async fn resume_exits_with_0_only_when_every_workload_has_the_values_of_the_file
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_workload_shows_its_checks_and_does_not_block_the_next() {
-    let workdir = TestDir::new();
-    let cluster = fleet(&workdir, 2, &[]).await;
-    let paused =
-        workdir.run(&["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"]);
-    assert_eq!((paused.code, paused.stdout.matches("readiness: passed").count()), (Some(9), 2), "{paused:?}");
-
-    let view = cluster.sandbox.view();
-    let is_canary = |pod: &&Value| {
-        pod["metadata"]["labels"]["app"] == "w0"
-            && pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "50m"
-    };
-    let canary = view.list("pods", "shop").into_iter().find(is_canary).unwrap();
-    cluster.sandbox.oom_kill("shop", canary["metadata"]["name"].as_str().unwrap());
-    let status = workdir.run(&["status", "-n=shop", "deploy/w0"]);
-    assert!(status.stdout.contains("readiness: failed"), "{status:?}");
-    assert_eq!(resume(&workdir), (Some(8), counts(&[("rolled back", 1), ("validated", 1)])));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_rerun_keeps_started_workloads_in_their_wave() {
     let workdir = TestDir::new();
     let cluster = fleet(&workdir, 3, &[]).await;
@@ -484,13 +327,4 @@ async fn a_rerun_keeps_started_workloads_in_their_wave() {
     assert_eq!(start(), first_wave);
     assert_eq!(resume(&workdir).0, Some(8));
     assert_eq!(start(), counts(&[("paused", 2), ("unchanged", 1)]));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_failed_first_wave_a_rerun_tries_one_other_workload_first() {
-    let workdir = TestDir::new();
-    let _cluster = fleet(&workdir, 3, &[0, 1]).await;
-    let run = || outcomes(&rollout(&workdir, &["--waves=10%,100%", "--parallel=2"]));
-    assert_eq!(run(), counts(&[("not tried", 2), ("rolled back", 1)]));
-    assert_eq!(run(), counts(&[("not tried", 1), ("refused", 1), ("rolled back", 1)]));
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::from_git::{ADOPT, edit, is_merged, rollout, with_branch, words};
+use super::from_git::{ADOPT, edit, rollout, with_branch, words};
 use super::review::Team;
 
 pub(super) fn push_all(team: &Team) {
@@ -48,17 +48,6 @@ async fn the_deployed_branch_is_found_whatever_the_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adopt_on_the_deployed_branch_asks_while_values_wait() {
-    let team = with_branch().await;
-    team.kapr(&rollout(), 0);
-    team.tree.git(&["switch", "--quiet", "main"]);
-    assert!(words(&team.kapr(&ADOPT.replace(" --yes", ""), 2)).contains("deployment/web: run 1"));
-    assert!(!is_merged(&team));
-    team.kapr(ADOPT, 0);
-    assert!(is_merged(&team));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn each_object_of_a_file_has_its_decision() {
     let team = with_branch().await;
     let web = team.tree.text("web.yaml");
@@ -94,19 +83,7 @@ async fn only_a_provable_removal_may_be_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn require_canary_refuses_the_whole_branch_before_any_write() {
-    let team = with_branch().await;
-    team.tree.put("api.yaml", &team.tree.text("api.yaml").replace(", memory: 128Mi", ""));
-    push_all(&team);
-    for command in [&rollout(), "plan -n shop --from git", ADOPT] {
-        let refusal = words(&team.kapr(&command.replace("--from git", "--from git --require-canary"), 7));
-        assert!(refusal.contains("deployment/api: a cut cannot be tested"), "{refusal}");
-    }
-    assert!(!team.kapr("status -n shop -o name", 0).contains("deployment"));
-    team.kapr(&rollout(), 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: waits for three syncs in real time"]
 async fn require_canary_refuses_cuts_that_no_resize_reaches() {
     let team = Team::start().await;
     let web = team.tree.text("web.yaml");

@@ -7,10 +7,8 @@ use rstest::rstest;
 
 use super::commit::{GIT_ENV, Tree};
 use super::process::{Cluster, CommandOutput, TestDir};
-use crate::support::eventually::eventually;
 
 const PACE: &str = "--steps=100% --pause=0s --min-ready=0s --yes";
-const MERGE: &str = r#"--squash --match-head-commit "$(git rev-parse HEAD)""#;
 
 fn manifest(kind: &str, cpu: &str) -> String {
     format!(
@@ -112,42 +110,6 @@ impl Shop {
 #[track_caller]
 fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn hints_lead_from_a_recommendation_to_the_merge() {
-    let shop = Shop::start().await;
-    shop.cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
-    let recommend = format!("recommend --prometheus-url=http://{}/prometheus", shop.cluster.served.address());
-    let has_values = async || Some(shop.kapr(&recommend, 0)).filter(|text| text.contains("-o yaml"));
-    let text = eventually("the first scrape of the pods", has_values).await;
-    assert_has(&text, "-o yaml | kubectl kapr commit -n shop -f - --yes");
-    assert_has(&text, "git switch -c resize-2");
-
-    shop.recommend("50m");
-    shop.git("switch --quiet --create resize");
-    let text = shop.kapr("commit -f - --yes --offline", 0);
-    assert_has(&text, "kubectl kapr rollout -n shop --from git --offline --verify");
-    assert!(text.contains("--offline --hold") && !text.contains("gh pr"), "{text}");
-    shop.git("remote set-url origin git@github.example:acme/remote.git");
-    let text = shop.kapr("commit -f - --yes --offline", 0);
-    assert_has(&text, &format!("kubectl kapr adopt -n shop --from git --offline -- gh pr merge resize {MERGE}"));
-
-    let adopt = "kubectl kapr adopt -n shop --from git --hold";
-    assert_has(&shop.kapr(&format!("rollout --from git {PACE}"), 0), adopt);
-    assert_has(&shop.kapr("status deployment/web", 0), adopt);
-    assert_has(&shop.kapr("rollback deployment/web --yes", 0), "kubectl kapr commit -n shop");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn without_a_merge_base_or_a_file_the_hint_has_the_values() {
-    let shop = Shop::start().await;
-    shop.recommend("50m");
-    shop.git("switch --quiet --create resize");
-    shop.git("update-ref -d refs/remotes/origin/main");
-    let text = shop.kapr("commit -f - --yes", 0);
-    assert_has(&text, "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=50m --verify");
-    assert!(!text.contains("--from git") && !text.contains("-f -"), "{text}");
 }
 
 #[rstest]

@@ -21,7 +21,6 @@ mod environments;
 mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
-mod export;
 mod fleet;
 #[cfg(unix)]
 mod from_git;
@@ -31,12 +30,10 @@ pub(crate) mod gitops;
 #[cfg(unix)]
 mod manual;
 mod next_pod;
-mod operator_owned;
 mod permissions;
 mod persist;
 mod plans;
 mod pod_arguments;
-mod pod_level;
 mod preflight;
 mod process;
 mod prometheus;

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, StatusError};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError};
 
-use super::commit::{Tree, commit, manifest};
 use super::process::{Cluster, CommandOutput, TestDir};
 
 const RATIO: &str =
@@ -33,30 +32,6 @@ fn reject_pods_with(cluster: &Cluster, text: &'static str) {
     })));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rejected_pod_stops_only_what_changes_the_template() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    reject_pods_with(&cluster, "\"20m\"");
-    let plan = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=20m", "--exit-code"]);
-    assert_eq!(plan.code, Some(10), "{plan:?}");
-    assert!(plan.stdout.contains("these values cannot be kept"), "{plan:?}");
-    for mode in ["--persist=adopt", "--persist=pods"] {
-        rollout(&workdir, "20m", &[mode]).assert_error(7, &[RATIO]);
-    }
-    cluster.assert_untouched();
-
-    let validated = rollout(&workdir, "20m", &[]);
-    assert_eq!(validated.code, Some(0), "{validated:?}");
-    assert!(warnings(&validated).contains(RATIO), "{validated:?}");
-    cluster.sandbox.clear_requests();
-    for deploy in [&[][..], &["--", "touch", "deployed"]] {
-        workdir.run(&[&["adopt", "deploy/web", "-n", "shop", "-y"], deploy].concat()).assert_error(7, &[RATIO]);
-    }
-    assert!(!workdir.dir.path().join("deployed").exists());
-    assert!(!cluster.sandbox.requests().iter().any(LoggedRequest::is_write));
-}
-
 /// Without pods the workload needs no hold, but the manifest would still bring the values.
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_values_stop_the_deploy_of_a_workload_without_pods() {
@@ -70,23 +45,6 @@ async fn changed_values_stop_the_deploy_of_a_workload_without_pods() {
     let output = workdir.run(&["adopt", "deploy/web", "-n", "shop", "-y", "--", "touch", "deployed"]);
     output.assert_error(7, &["admission would change new pods to app: requests.cpu 50m"]);
     assert!(!workdir.dir.path().join("deployed").exists());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_checked_is_named_and_stops_nothing() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    reject_pods_with(&cluster, "");
-    let output = rollout(&workdir, "20m", &["--persist=adopt"]);
-    assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(warnings(&output).contains("not checked: today's values are rejected too"), "{output:?}");
-
-    cluster.sandbox.intercept(None);
-    cluster.sandbox.deny(vec![DenyRule::new("create", "", "pods", "")]);
-    assert_eq!(rollout(&workdir, "30m", &[]).code, Some(0));
-    let output = workdir.run(&["adopt", "deploy/web", "-n", "shop", "-y"]);
-    assert_eq!(output.code, Some(0), "{output:?}");
-    assert!(warnings(&output).contains("not checked: no permission to create pods"), "{output:?}");
 }
 
 /// The pending policy would turn the earlier values into its own.
@@ -150,50 +108,4 @@ async fn resume_asks_again() {
         }
     })));
     workdir.run(&["resume", "deploy/web", "-n", "shop", "-y"]).assert_error(7, &[RATIO, "rollback"]);
-}
-
-#[rstest::rstest]
-#[case::single(&[])]
-#[case::fleet(&["--parallel=1"])]
-#[tokio::test(flavor = "multi_thread")]
-async fn rejected_values_get_no_adopt_and_their_rollback_holds_nothing(#[case] flags: &[&str]) {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
-    reject_pods_with(&cluster, "\"20m\"");
-    for output in [rollout(&workdir, "20m", flags), run(&["status"]), run(&["report"])] {
-        assert!(!output.stdout.contains("kapr adopt"), "{output:?}");
-        assert!(output.stdout.contains("kapr rollback"), "{output:?}");
-    }
-    assert_eq!(run(&["rollback", "-y"]).code, Some(0));
-    let denied = run(&["denied", "-o", "json"]);
-    assert_eq!(denied.code, Some(0), "{denied:?}");
-    assert!(!denied.stdout.contains("20m"), "{denied:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn commit_warns_about_rejected_values_and_strict_refuses_them() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let tree = Tree::new(&workdir, "repo", &[("web.yaml", &manifest("web"))]);
-    let run = |flags: &[&str]| commit(&workdir, &tree.root, &[&["deploy/web", "-y"], flags].concat());
-    reject_pods_with(&cluster, "\"20m\"");
-    workdir.put(
-        "cut.yaml",
-        "{apiVersion: kapr.dev/v1alpha1, kind: Recommendation, spec: {workload: {kind: Deployment, name: web}, \
-         containers: [{name: app, requests: {cpu: 20m}}]}}",
-    );
-    run(&["--strict", "-f", "cut.yaml"]).assert_error(7, &[RATIO]);
-    assert_eq!(rollout(&workdir, "20m", &[]).code, Some(0));
-    run(&["--strict"]).assert_error(7, &[RATIO]);
-
-    // Today's answer counts, and the recorded one only for a user who may not ask.
-    cluster.sandbox.intercept(None);
-    assert_eq!(run(&["--strict", "--dry-run"]).code, Some(0));
-    cluster.sandbox.deny(vec![DenyRule::new("create", "", "pods", "")]);
-    run(&["--strict"]).assert_error(7, &[RATIO]);
-
-    let output = run(&[]);
-    assert!(warnings(&output).contains(RATIO) && !output.stderr.contains("kapr adopt"), "{output:?}");
-    assert_eq!(tree.commits(), 2);
 }

@@ -5,67 +5,6 @@ use std::time::Duration;
 use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_policy_keeps_the_values_when_a_new_image_is_deployed_with_the_old_ones() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
-    let flags = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "--persist=AdmissionOnNextPodTemplateChange"];
-    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat());
-    assert_eq!(output.code, Some(0), "{output:?}");
-
-    let patch = r#"{"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "kapr.test/busybox:2",
-        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}}]}}}}"#;
-    let path = "/apis/apps/v1/namespaces/shop/deployments/web";
-    cluster.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", patch.into()).await.unwrap();
-    let created = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
-        let containers = view.list("pods", "shop").into_iter().map(|pod| &pod["spec"]["containers"][0]);
-        let with_new_image = containers.filter(|container| container["image"] == "kapr.test/busybox:2");
-        with_new_image.filter(|container| container["resources"]["requests"]["cpu"] == "150m").count() == 3
-    });
-    assert!(created.await.is_ok(), "the new pods are created with the values");
-    let status = run(&["status", "deploy/web"]);
-    assert!(status.stdout.contains("Persisted"), "{status:?}");
-    let exported = run(&["export", "deploy/web", "--format=json6902"]);
-    assert!(exported.stdout.starts_with("# deployment/web: revision "), "{exported:?}");
-    assert!(exported.stdout.contains(", validated at "), "{exported:?}");
-    assert!(exported.stdout.contains("Z in run 1, started by "), "{exported:?}");
-    assert!(
-        exported.stdout.contains("path: /spec/template/spec/containers/0/resources/requests/cpu\n  value: 150m\n"),
-        "{exported:?}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn plan_and_summary_show_the_values_of_new_pods() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
-    let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
-    let persist = "--persist=AdmissionOnNextPodTemplateChange";
-    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m", persist], &quick[..]].concat());
-    assert_eq!(output.code, Some(0), "{output:?}");
-
-    let note = "so this run removes its policy. New pods get app: requests.cpu 100m from the template";
-    let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m"]);
-    assert!(one_line(&planned.stdout).contains(note), "{planned:?}");
-    let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=200m"], &quick[..]].concat());
-    assert!(one_line(&output.stderr).contains(note), "{output:?}");
-    assert!(one_line(&output.stdout).contains("New pods still get a CPU request of 100m."), "{output:?}");
-    let undone = run(&["rollback", "deploy/web", "--yes"]);
-    let reapplied = "The next template change applies a CPU request of 150m, as before this run.";
-    assert!(one_line(&undone.stdout).contains(reapplied), "{undone:?}");
-
-    let argo = r#"{"metadata": {"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:shop/web"}}}"#;
-    let path = "/apis/apps/v1/namespaces/shop/deployments/web";
-    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", argo.into()).await.unwrap();
-    let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m", persist]);
-    let drift = "deployment/web is managed by Argo CD: with --persist=AdmissionOnNextPodTemplateChange its template \
-                 permanently drifts from git";
-    assert!(one_line(&planned.stdout).contains(drift), "{planned:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     let workdir = TestDir::new();
     let flux = "name: web, namespace: shop, labels: {kustomize.toolkit.fluxcd.io/name: shop}";

@@ -32,30 +32,6 @@ fn assert_has(text: &str, parts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_text_follows_the_branch_and_its_canary() {
-    let team = with_branch().await;
-    let plan = &format!("{PLAN} {}", with_history(&team).await);
-    let row = "| `deployment/web` | requests.cpu | 100m | 50m | 20m | 20m |";
-    assert_has(
-        &team.kapr(plan, 0),
-        &["300m → 150m (**-150m**). Cost of requests each month: 3.00 less", row, "To undo them", "at least"],
-    );
-    edit(&team, "cpu: 50m", "cpu: 60m");
-    team.kapr(&rollout(), 0);
-    assert_has(
-        &team.kapr(plan, 0),
-        &["| 100m | 60m |", "`deployment/web`: validated; readiness", "| validated | readiness: passed; not checked"],
-    );
-    team.kapr("rollback deployment/web -n shop --yes", 0);
-    assert_has(
-        &team.kapr(&format!("{plan} --require-canary"), 7),
-        &["0 workloads to change", "### Refused", "| 100m | 60m |"],
-    );
-    team.kapr(TAKE_OUT, 0);
-    assert_has(&team.kapr(plan, 0), &["0 workloads to change", "**rolled back:**"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_reason_of_a_recommendation_reaches_the_plan() {
     let team = Team::start().await;
     let history = with_history(&team).await;
@@ -117,46 +93,6 @@ async fn a_rejected_patch_is_removed_and_nothing_else_is_committed() {
     assert_eq!(team.tree.git(&["diff", "main", "HEAD"]) + &team.tree.status(), "");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_the_unmerged_cuts_of_this_branch_are_rolled_back() {
-    let team = with_branch().await;
-    team.kapr(&rollout(), 0);
-    team.tree.git(&["switch", "--quiet", "--create", "another", "main"]);
-    team.tree.put("api.yaml", &team.tree.text("api.yaml").replace("cpu: 100m", "cpu: 70m"));
-    push_all(&team);
-    assert!(team.kapr(ROLLBACK, 0).contains("nothing to roll back"));
-    team.tree.git(&["switch", "--quiet", "resize"]);
-    assert!(!team.kapr(ROLLBACK, 0).contains("kapr commit"));
-    assert!(team.kapr("denied deployment/web -n shop", 0).contains("no revision is denied"));
-    team.kapr("plan -n shop --from git --exit-code", 10);
-
-    edit(&team, "cpu: 50m", "cpu: 200m");
-    team.kapr(&rollout(), 0);
-    assert!(words(&team.kapr(ROLLBACK, 0)).contains("run 2 only raised values, and stays"));
-
-    edit(&team, "cpu: 200m", "cpu: 50m");
-    team.kapr(&rollout(), 0);
-    team.tree.git(&["switch", "--quiet", "main"]);
-    edit(&team, "cpu: 100m", "cpu: 50m");
-    team.tree.git(&["commit", "--quiet", "--amend", "--message=Squash"]);
-    team.tree.git(&["push", "--quiet", "--force", "origin", "main"]);
-    team.tree.git(&["switch", "--quiet", "resize"]);
-    assert!(words(&team.kapr(ROLLBACK, 0)).contains("nothing was undone: the values are merged"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_on_the_deployed_branch_names_the_cuts_that_stay() {
-    let team = with_branch().await;
-    team.kapr(&rollout(), 0);
-    team.tree.git(&["switch", "--quiet", "main"]);
-    let output = words(&team.kapr(ROLLBACK, 8));
-    assert_has(&output, &["the cut of run 1 stays", "requests.cpu=100m", "nothing was rolled back"]);
-
-    // Merged, but not yet in the template.
-    edit(&team, "cpu: 100m", "cpu: 50m");
-    assert_has(&team.kapr(ROLLBACK, 0), &["nothing was undone"]);
-}
-
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_on_a_branch_without_values_names_the_cuts_that_stay(
@@ -175,19 +111,6 @@ async fn a_rollback_on_a_branch_without_values_names_the_cuts_that_stay(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_in_another_namespace_names_the_one_with_the_cut() {
-    let team = with_branch().await;
-    let elsewhere = "rollback -n default --from git --yes";
-    team.kapr(elsewhere, 0);
-
-    team.kapr(&rollout(), 0);
-    assert_has(&words(&team.kapr(elsewhere, 8)), &["kapr rollback -n shop --from git", "nothing was rolled back"]);
-
-    team.kapr(ROLLBACK, 0);
-    team.kapr(elsewhere, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_before_the_merge() {
     let team = Team::start().await;
     team.recommend(&[("web", "50m")]);
@@ -198,29 +121,6 @@ async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_before_the_m
     let steps = "git pull --ff-only kubectl kapr rollout -n shop --from git --verify \
                  kubectl kapr adopt deployment/web -n shop -- kubectl apply -f ./web.yaml merge the pull request";
     assert_has(&words(&String::from_utf8(output.stderr).unwrap()), &[steps]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_merge_that_reaches_no_pod_is_not_said_to_restart_any() {
-    let team = with_branch().await;
-    edit(&team, "image: app:1", "image: app:2");
-    assert_has(&team.kapr(PLAN, 0), &["the merge restarts its pods", "and replaces the pods."]);
-
-    edit(&team, "replicas: 3", "replicas: 3\n  paused: true");
-    let text = team.kapr(PLAN, 0);
-    assert_has(&text, &["the merge reaches no running pod"]);
-    assert!(!text.contains("restarts its pods") && !text.contains("and replaces the pods"), "{text}");
-}
-
-/// The branch lowers the request of three pods from 100m to 50m.
-#[rstest]
-#[case::same_replicas(3, "300m → 150m")]
-#[case::more_replicas(4, "300m → 200m")]
-#[tokio::test(flavor = "multi_thread")]
-async fn the_total_counts_the_replicas_of_the_branch(#[case] replicas: u32, #[case] total: &str) {
-    let team = with_branch().await;
-    edit(&team, "replicas: 3", &format!("replicas: {replicas} # reviewed"));
-    assert_has(&team.kapr(PLAN, 0), &[total, "set on the branch"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

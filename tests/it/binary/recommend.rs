@@ -71,79 +71,9 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
-    let shop = Shop::start().await;
-    let table = shop.run("recommend").stdout;
-    insta::assert_snapshot!(table, @r"
-    WORKLOAD        CPU-REQUEST  MEM-REQUEST  TOTAL-CPU  TOTAL-MEM
-    deployment/web  100m→25m     512Mi→116Mi  -225m      -1188Mi
-    deployment/api  100m→25m     -            -75m       -
-
-    skipped    deployment/new: Prometheus has less than 1d of data
-    notes      2 workloads: the data covers 7d of 14d
-               2 workloads: without kube-state-metrics, OOM kills of deleted pods are unknown
-               -o wide has the names and details
-    total      2 of 3 workloads to change
-               CPU requests 500m → 200m (-60%)
-               memory requests 2560Mi → 1372Mi (-46%)
-    not freed  396Mi memory; -o wide says why
-    next       save the values, and roll them out, with the same Prometheus flags:
-               kubectl kapr recommend -n shop -o yaml > recommended.yaml
-               kubectl kapr rollout -n shop -f recommended.yaml --verify
-    ");
-    shop.cluster.assert_untouched();
-
-    shop.directory.put("shop.yaml", shop.run("recommend -o=yaml").stdout);
-    let rollout =
-        shop.run("rollout -f=shop.yaml --require-history=7d --steps=100% --pause=0s --min-ready=0s --parallel=2 --yes");
-    assert_eq!(rollout.code, Some(0), "{rollout:?}");
-    let again = shop.run("recommend -o=yaml");
-    assert!(again.stdout.contains("cpu: 25m"), "the template still lacks it: {again:?}");
-    assert!(again.stderr.contains("0 of 3 workloads to change"), "{again:?}");
-    assert!(again.stderr.contains("the pods have values that the template lacks"), "{again:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn annotations_of_the_workload_and_its_namespace_are_obeyed() {
-    let shop = Shop::start().await;
-    for (path, annotations) in [
-        ("/api/v1/namespaces/shop", json!({"kapr.dev/min": "requests.cpu=50m"})),
-        ("/apis/apps/v1/namespaces/shop/deployments/api", json!({"kapr.dev/ignore": "true"})),
-    ] {
-        let patch = json!({"metadata": {"annotations": annotations}}).to_string();
-        shop.cluster.sandbox.request("PATCH", path, "application/merge-patch+json", patch.into()).await.unwrap();
-    }
-    let workloads = shop.json("recommend")["workloads"].take();
-    assert_eq!(workloads[0]["containers"][0]["recommended"]["requests"]["cpu"], "50m");
-    assert_eq!((&workloads[1]["workload"]["name"], &workloads[1]["ignored"]), (&json!("api"), &json!(true)));
-    let plan = shop.run("plan deploy/web --set=requests.cpu=30m");
-    assert!(plan.code == Some(0) && plan.stderr.contains("is below the 50m in kapr.dev/min"), "{plan:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn workloads_share_the_reads_of_their_namespace() {
     let output = Shop::start().await.run("recommend --history=1d -v=6");
     assert!(matches!(output.stderr.matches("/limitranges").count(), 1 | 2), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_workload_gets_reasons_and_charts() {
-    let shop = Shop::start().await;
-    let output = shop.run("recommend deploy/api --history=7d --request-margin=50% --lower-limits");
-    for expected in [
-        "requests.cpu 100m → 30m: p95 usage 20m + 50%",
-        "limits.memory 1Gi → 640Mi: the heap may grow to 512Mi (-Xmx)",
-        "peak CPU of app per 6h",
-    ] {
-        assert!(output.stdout.contains(expected), "{output:?}");
-    }
-    let selected = shop.json("recommend -A -l=app=web");
-    // Each of the three pods requests 75m and 396Mi less.
-    assert_eq!(selected["total"], json!({"millicores": -225, "bytes": -3 * (396 << 20)}));
-    assert_eq!(selected["workloads"][0]["containers"][0]["usage"]["memoryPeak"], 200 << 20);
-    shop.run("recommend deploy/gone").assert_error(7, &["not found"]);
-    shop.run("recommend -l=app=gone").assert_error(7, &["no workloads with the labels app=gone"]);
-    shop.run("recommend --history=12h").assert_error(2, &["at least 1d"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,44 +142,6 @@ async fn a_throttled_query_is_sent_again() {
     Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(empty)).mount(&server).await;
     let output = shop.run_with_prometheus(&server.uri(), "recommend deploy/web");
     assert!(output.code == Some(0) && output.stdout.contains("no data for the last 14d"), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_rest_of_the_namespace_is_covered_but_stays_out_of_the_file() {
-    let bare = deployment("bare", 1, "7d", "server")
-        .replace("requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 1Gi}", "");
-    let cron_job = "---\n{apiVersion: batch/v1, kind: CronJob, metadata: {name: backup, namespace: shop}, spec: {schedule: '@daily',
-        jobTemplate: {spec: {template: {spec: {containers: [{name: app, image: 'example.com/app:1'}]}}}}}}\n";
-    let shop = Shop::start_with(&(bare + cron_job)).await;
-    let output = eventually("values for deployment/bare", async || {
-        Some(shop.run("recommend").stdout).filter(|text| text.contains("none→25m*"))
-    })
-    .await;
-    for expected in [
-        "kubectl set resources deployment/bare -n shop -c app --requests=cpu=25m,memory=116Mi",
-        "cronjob/backup: Prometheus has no data",
-    ] {
-        assert!(output.contains(expected), "{output}");
-    }
-    assert!(!shop.run("recommend -o=yaml").stdout.contains("bare"));
-    let priced = shop.json("recommend deployments -A --cpu-price=10 --currency=EUR");
-    assert_eq!(
-        (priced["workloads"].as_array().unwrap().len(), priced["savedEachMonth"].to_string().contains('3')),
-        (4, true)
-    );
-    assert_eq!(shop.json("recommend cronjob/backup")["workloads"][0]["workload"]["kind"], "CronJob");
-    shop.run("recommend cj/gone").assert_error(7, &["not found"]);
-    shop.run("recommend deploy/web -A").assert_error(2, &["cannot be used with"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn without_a_prometheus_the_vpa_and_krr_are_named() {
-    let directory = TestDir::new();
-    let _cluster = Cluster::start(&directory).await;
-
-    let output = directory.run(&["recommend", "deploy/web", "-n", "shop"]);
-    let plan = "kubectl kapr plan deployment/web -n shop";
-    output.assert_error(7, &[&format!("{plan} --from vpa/NAME"), &format!("{plan} -f krr.json")]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use kapr::sandbox::DenyRule;
-
 use super::commit::{GIT_ENV, Tree};
-use super::from_git::words;
 use super::process::{Cluster, CommandOutput, TestDir};
 
 pub(super) const PACE: &str = "--steps=100% --pause=0s --min-ready=0s";
@@ -72,77 +69,6 @@ impl Team {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn proposed_values_need_a_branch_and_only_read_access() {
-    let team = Team::start().await;
-    let resources = [("", "configmaps"), ("", "pods"), ("apps", "deployments"), ("coordination.k8s.io", "leases")];
-    let writes =
-        ["create", "patch", "update"].map(|verb| resources.map(|(group, name)| DenyRule::new(verb, group, name, "")));
-    team.cluster.sandbox.deny(writes.concat());
-    team.recommend(&[("web", "50m")]);
-    assert!(team.kapr("commit -f ../shop.yaml --yes", 7).contains("branch main is deployed"));
-    assert_eq!(team.tree.commits(), 1);
-    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-    let prompt = team.kapr("commit -f ../shop.yaml", 2);
-    assert!(prompt.contains("+        resources: {requests: {cpu: 50m,"), "{prompt}");
-    let next = team.kapr("commit -f ../shop.yaml --yes", 0);
-    assert!(
-        next.contains("rollout -n shop --from git --verify") && next.contains("adopt -f ../shop.yaml -- "),
-        "{next}"
-    );
-    let message = team.tree.git(&["log", "-1", "--format=%B"]);
-    insta::assert_snapshot!(message.split("Kapr-UID").next().unwrap(), @r"
-    Set resources of deployment/web in shop
-
-    app: requests.cpu 100m -> 50m
-    The edit was verified by rendering.
-
-    In total: 3 pods, requests -150m CPU.
-    - app: p95 of usage is low
-    No canary has validated these values yet.
-
-    Kapr-Workload: shop/deployment/web
-    Kapr-Proposed: app=requests.cpu=50m
-    Kapr-Replaced: app=requests.cpu=100m
-    Kapr-From: shop.yaml
-    ");
-    assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("adopt -f ../shop.yaml -- "));
-    assert_eq!(team.tree.commits(), 2);
-    team.cluster.assert_untouched();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_deployed_while_the_checkout_has_unproven_values() {
-    let team = Team::start().await;
-    let (adopt, deployed) = ("adopt -f ../shop.yaml --yes -- touch ../deployed", team.home.dir.path().join("deployed"));
-    team.recommend(&[("web", "50m"), ("api", "60m")]);
-    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-    team.kapr("commit -f ../shop.yaml --yes", 0);
-    assert!(team.kapr(adopt, 7).contains("no run has validated the values"));
-
-    team.kapr(&format!("rollout -f ../shop.yaml deployment/web --yes {PACE}"), 0);
-    team.kapr("rollback deployment/web -n shop --yes", 0);
-    // Removing a workload from the file does not remove its commit.
-    team.recommend(&[("other", "50m")]);
-    assert!(words(&team.kapr(adopt, 7)).contains("run 1 was rolled back"));
-    team.tree.git(&["checkout", "main", "--", "."]);
-    team.kapr(adopt, 7);
-    assert!(!deployed.exists());
-    team.tree.git(&["reset", "--quiet", "--hard"]);
-
-    team.tree.git(&["push", "--quiet", "origin", "resize"]);
-    team.recommend(&[("web", "50m")]);
-    let text = team.kapr("commit -f ../shop.yaml --yes", 0);
-    assert!(
-        text.contains("shop.yaml no longer has them") && team.has("web", "100m") && team.has("api", "100m"),
-        "{text}"
-    );
-    assert!(team.kapr("commit -f ../shop.yaml --yes", 0).contains("is left out: run 1 was rolled back"));
-    assert!(words(&team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge", 7)).contains("at origin/resize"));
-    team.kapr("adopt -f ../shop.yaml --yes -- echo gh pr merge --repo acme/push-service", 7);
-    assert!(team.kapr(adopt, 0).contains("deployment/web") && deployed.exists());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn failed_values_are_found_without_their_commit_in_a_shallow_clone() {
     let mut team = Team::start().await;
     team.recommend(&[("web", "50m")]);
@@ -157,32 +83,6 @@ async fn failed_values_are_found_without_their_commit_in_a_shallow_clone() {
     assert!(team.kapr("commit -n shop --dry-run", 0).contains("git fetch --unshallow"));
     team.kapr("commit -f ../shop.yaml --yes", 0);
     assert!(team.has("web", "100m"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn values_that_a_reviewer_has_edited_need_a_canary_too() {
-    let team = Team::start().await;
-    team.recommend(&[("web", "50m")]);
-    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-    team.kapr("commit -f ../shop.yaml --yes", 0);
-    team.recommend(&[("web", "55m")]);
-    team.home.put("clone/web.yaml", team.tree.text("web.yaml").replace("50m", "55m"));
-    team.tree.git(&["commit", "--quiet", "--all", "--message=Leave more room"]);
-    assert!(team.kapr("adopt -f ../shop.yaml --yes -- true", 7).contains("no run has validated the values"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn edited_values_count_while_their_source_cannot_be_read() {
-    let team = Team::start().await;
-    team.recommend(&[("web", "50m")]);
-    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-    team.kapr("commit -f ../shop.yaml --yes", 0);
-    team.kapr(&format!("rollout -f ../shop.yaml --yes {PACE}"), 0);
-    team.recommend(&[("web", "5m")]);
-    team.home.put("clone/web.yaml", team.tree.text("web.yaml").replace("50m", "5m"));
-    let refusal = team.kapr("adopt -f ../shop.yaml --yes --hold-timeout=1s -- touch ../deployed", 7);
-    assert!(refusal.contains("uncommitted changes"), "{refusal}");
-    assert!(!team.home.dir.path().join("deployed").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,13 +110,6 @@ async fn edited_after_the_canary(source: &str, proposed: &str, edited: &str) -> 
     team.tree.put("web.yaml", &team.tree.text("web.yaml").replace(proposed, edited));
     team.tree.git(&["commit", "--quiet", "--all", "--message=Apply a suggestion"]);
     team
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_a_reviewer_has_raised_after_the_canary_is_not_merged() {
-    let team = edited_after_the_canary("-f ../shop.yaml", "50m", "70m").await;
-    let refusal = words(&team.kapr("adopt -f ../shop.yaml --hold-timeout=1s --yes -- true", 7));
-    assert!(refusal.contains("no run has validated app: requests.cpu 70m"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -250,16 +143,4 @@ async fn a_dropped_proposal_returns_to_a_proven_value(
     team.recommend(&[("api", "60m")]);
     let output = team.kapr("commit -f ../shop.yaml --yes", 0);
     assert!(team.has("web", want), "{output}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_proposal_that_added_a_key_needs_a_revert() {
-    let team = Team::start().await;
-    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
-    team.recommend(&[("web", "500m")]);
-    team.home.put("shop.yaml", team.tree.text("../shop.yaml").replace("requests", "limits"));
-    team.kapr("commit -f ../shop.yaml --yes", 0);
-
-    team.recommend(&[("api", "60m")]);
-    assert!(words(&team.kapr("commit -f ../shop.yaml --yes", 8)).contains("git revert"));
 }

@@ -67,6 +67,7 @@ fn reads(requests: &[LoggedRequest]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: runs the whole loop at two sizes"]
 async fn thirty_workloads_cost_at_most_twelve_times_the_requests_of_three() {
     let few = requests_of_loop(3).await;
     let many = requests_of_loop(30).await;

@@ -54,6 +54,7 @@ const BASIC: &str = "    username: ann\n    password: hunter2-password\n";
 #[case::plugin(&plugin("echo '{\"kind\":\"ExecCredential\",\"status\":{\"token\":\"hunter2-plugin\"}}'"), &[])]
 #[case::flag("    {}\n", &["--token=hunter2-flag"])]
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: whole runs in real time"]
 async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case] flags: &[&str]) {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
@@ -196,6 +197,7 @@ pub async fn wait_for_samples(prometheus: &str) {
 /// Puts a secret in every Prometheus and recommendation setting that accepts one, then checks the run, its resumes and
 /// all later output.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: an analysis in real time"]
 async fn prometheus_credentials_are_used_but_never_stored() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;

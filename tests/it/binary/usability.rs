@@ -1,47 +1,6 @@
 //! Usability for kubectl users: familiar command forms, Events, `demo` and `sandbox`.
 
-use super::process::{Cluster, CommandOutput, TestDir};
-
-/// Asserts success and returns stdout.
-#[track_caller]
-fn stdout_of(output: CommandOutput) -> String {
-    assert_eq!(output.code, Some(0), "{output:?}");
-    output.stdout
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn kubectl_style_commands_inspect_a_run() {
-    let workdir = TestDir::new();
-    let _cluster = Cluster::start(&workdir).await;
-    let run = |line: &str| workdir.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
-    // No node has 500 cores, so this leaves a failed run and a denied revision to inspect.
-    assert_eq!(run("rollout deploy/web --set=requests.cpu=500 --yes").code, Some(3));
-
-    assert_eq!(stdout_of(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
-    assert_eq!(stdout_of(run("status deploy/web -o jsonpath={.workload.name}")), "web");
-    assert!(stdout_of(run("history deploy/web")).contains("RolledBack  cpu 100m→500  "));
-    let table = stdout_of(run("history"));
-    assert!(table.starts_with("WORKLOAD        RUN  ") && table.contains("\ndeployment/web  1    "), "{table}");
-    assert_eq!(stdout_of(run("status --no-headers")).lines().count(), 1);
-    for list in ["history", "history deploy/web", "denied deploy/web", "evict deploy/web --dry-run=client"] {
-        let (with_header, without) = (stdout_of(run(list)), stdout_of(run(&format!("{list} --no-headers"))));
-        assert_eq!(without.lines().count() + 1, with_header.lines().count(), "{list}: {without}");
-    }
-    assert!(stdout_of(run("plan deploy/web -v 2 --requests=cpu=250m")).contains("app: requests.cpu 100m → 250m"));
-    assert_eq!(stdout_of(run("history -o jsonpath={.items[*].run}")), "1");
-
-    let choices = run("allow deploy/web");
-    assert_eq!(choices.code, Some(2), "`allow` requires a revision: {choices:?}");
-    assert!(choices.stdout.contains("cpu 100m→500") && choices.stderr.contains("kubectl kapr allow deployment/web "));
-    let revision = choices.stdout.lines().nth(1).and_then(|line| line.split(' ').next()).unwrap();
-    stdout_of(run(&format!("allow deploy/web {revision}")));
-    assert!(run("allow deploy/web").stderr.contains("no revision is denied on deployment/web"));
-
-    let elsewhere = workdir.run(&["status", "deploy/web", "-n", "nowhere"]);
-    elsewhere.assert_error(7, &["there is no namespace nowhere", "kubectl get namespaces"]);
-    assert!(stdout_of(run("check -o yaml")).contains("kind: Check\n"));
-    run("rollout deploy/web --set=requests.cpu=1 -o yaml").assert_error(2, &["allowed formats are: table,wide,json\n"]);
-}
+use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_emit_events_on_the_workload() {

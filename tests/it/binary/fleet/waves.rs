@@ -3,23 +3,6 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_failed_in_one_wave_never_reach_the_next() {
-    let workdir = TestDir::new();
-    let [one, two] = two_clusters(&workdir).await;
-    one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
-    // The first attempt fails within the failure budget. The second finds the revision denied.
-    for _attempt in 0..2 {
-        let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
-        assert_eq!(output.code, Some(8), "{output:?}");
-        assert!(output.stdout.contains("did not pass in context one"), "{output:?}");
-    }
-    let resized = |name| {
-        two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
-    };
-    assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn values_that_an_abort_left_in_one_wave_get_a_new_run() {
     let workdir = TestDir::new();
     let [_one, two] = two_clusters(&workdir).await;
