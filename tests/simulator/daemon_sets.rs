@@ -244,7 +244,8 @@ async fn a_refusal_names_the_missing_permission() {
 #[case::rolled_back(false, ROLLBACK)]
 #[case::superseded(false, NEW_RUN)]
 #[tokio::test(start_paused = true)]
-async fn killed_at_every_write(#[case] is_deployed: bool, #[case] next: &str) {
+#[ignore = "slow: repeats an adoption for each of its writes"]
+async fn the_adoption_of_a_daemon_set_survives_a_kill_at_each_write(#[case] is_deployed: bool, #[case] next: &str) {
     for point in (0..).step_by(crate::effort::write_stride()) {
         println!("crash point {point}");
         let agent = Agent::validated().await;

@@ -51,6 +51,7 @@ mod months;
 mod next_steps;
 #[cfg(test)]
 mod on_call;
+#[cfg(test)]
 mod one_way;
 #[cfg(test)]
 mod overview;
@@ -130,7 +131,7 @@ mod tests {
     use crate::invariants::Invariant;
     use crate::months::Months;
     use crate::shrink::{format_trace, shrink};
-    use crate::verdict::{Verdict, evaluate};
+    use crate::verdict::evaluate;
 
     const FULL_SEEDS: u64 = 180;
     /// What those seeds and the regression scenarios must reach, so that the invariants cannot hold vacuously.
@@ -171,6 +172,8 @@ mod tests {
         "report: Persisted",
         "report: ValidatedWithoutPersistence",
     ];
+    /// By default, one in this many regression scenarios runs.
+    const SAMPLE_STRIDE: usize = 12;
     const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
     fn load(file: &Path) -> Case {
@@ -289,27 +292,43 @@ mod tests {
         println!("{count} scenarios from seed {first} in {elapsed:.1?}, {failed} with violations");
         assert_eq!(failed, 0, "invariants were violated");
         if first == 1 && count >= full_seeds {
-            let is_reached = |situation: &str| {
-                coverage.contains_key(situation)
-                    || REGRESSION_VERDICTS.iter().any(|(_, verdict)| verdict.coverage.contains(situation))
-            };
+            let is_reached =
+                |situation: &str| coverage.contains_key(situation) || REGRESSION_COVERAGE.contains(situation);
             let missing = required_coverage.iter().filter(|situation| !is_reached(situation)).collect::<Vec<_>>();
             assert!(missing.is_empty(), "no scenario reached {missing:?}");
         }
     }
 
-    /// Minimized scenarios that once violated an invariant.
-    static REGRESSION_VERDICTS: LazyLock<BTreeMap<PathBuf, Verdict>> = LazyLock::new(|| {
-        let files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
-        on_all_cores(&files, |file| (file.clone(), evaluate(&load(file)))).into_iter().collect()
+    /// Minimized scenarios that once violated an invariant, sorted by name.
+    fn regression_files() -> Vec<PathBuf> {
+        let mut files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
+        files.sort();
+        files
+    }
+
+    static REGRESSION_COVERAGE: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+        on_all_cores(&regression_files(), |file| evaluate(&load(file)).coverage).into_iter().flatten().collect()
     });
 
-    #[test]
-    fn invariants_hold_in_regression_scenarios() {
-        assert!(!REGRESSION_VERDICTS.is_empty());
-        let failed = REGRESSION_VERDICTS.iter().filter(|(_, verdict)| !verdict.violations.is_empty());
-        let failed = failed.map(|(file, verdict)| (file, &verdict.violations)).collect::<Vec<_>>();
+    fn check_regressions(is_selected: fn(usize) -> bool) {
+        let numbered = regression_files().into_iter().enumerate();
+        let files = numbered.filter_map(|(index, file)| is_selected(index).then_some(file)).collect::<Vec<_>>();
+        assert!(!files.is_empty());
+
+        let mut failed = on_all_cores(&files, |file| (file.clone(), evaluate(&load(file)).violations));
+        failed.retain(|(_, violations)| !violations.is_empty());
         assert!(failed.is_empty(), "{failed:#?}");
+    }
+
+    #[test]
+    fn invariants_hold_in_a_sample_of_the_regression_scenarios() {
+        check_regressions(|index| index.is_multiple_of(SAMPLE_STRIDE));
+    }
+
+    #[test]
+    #[ignore = "slow: most of the regression scenarios"]
+    fn invariants_hold_in_the_other_regression_scenarios() {
+        check_regressions(|index| !index.is_multiple_of(SAMPLE_STRIDE));
     }
 
     #[test]

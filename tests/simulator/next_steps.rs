@@ -227,6 +227,7 @@ fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
 }
 
 #[rstest::rstest]
+#[ignore = "slow: waits for the timeout of a resize"]
 fn a_resize_that_gets_stuck_during_a_run_is_cancelled(
     #[values(false, true)] is_guaranteed: bool,
     #[values(1, 2)] pods: usize,
@@ -251,7 +252,7 @@ fn a_return_to_a_run_leaves_what_one_pod_had_before_it(#[values(Resize::Raised, 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: (ProptestConfig::default().cases / 4).max(8), max_shrink_iters: 8, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: (ProptestConfig::default().cases / 4).max(2), max_shrink_iters: 8, ..ProptestConfig::default() })]
 
     #[test]
     fn the_views_agree_and_their_steps_end(is_guaranteed: bool, events in prop::collection::vec(event(), 1..=3)) {

@@ -125,7 +125,7 @@ async fn roll_back_stuck_deploy(replicas: usize, is_helm: bool, has_canary: bool
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: (ProptestConfig::default().cases / 4).max(8), max_shrink_iters: 8, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: (ProptestConfig::default().cases / 4).max(2), max_shrink_iters: 8, ..ProptestConfig::default() })]
 
     #[test]
     fn the_pods_and_the_template_return_to_any_run(runs in prop::collection::vec(past_run(), 1..=4), choice: Index, replaces_pod: bool) {

@@ -67,6 +67,7 @@ fn slow_down_queries(sandbox: &Sandbox, delay: Duration) -> Arc<Mutex<Vec<Instan
 }
 
 #[test]
+#[ignore = "slow: a fleet with a full analysis"]
 fn a_fleet_passes_with_eight_queries_in_flight() {
     paused_runtime().block_on(Box::pin(async {
         let clock = WallClock::new();

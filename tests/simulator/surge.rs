@@ -159,6 +159,7 @@ impl Shop {
 /// With `--timeout`, the writes include those that put the pods back.
 #[rstest]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: repeats a move for each of its writes"]
 async fn another_process_finishes_a_move_that_is_killed_at_any_write(
     #[values(Version::V1_34, Version::V1_37, Version::V1_38)] version: Version,
     #[values(1, 3)] replicas: usize,

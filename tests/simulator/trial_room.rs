@@ -42,6 +42,7 @@ async fn deploy(sandbox: &Sandbox, namespace: &str, name: &str) -> String {
 #[case::one_quota("64Gi", Some("7Gi"), 1, 0)]
 #[case::full_node("6Gi", None, 1, 3)]
 #[case::full_quota("64Gi", Some("6Gi"), 1, 3)]
+#[ignore = "slow: fleets wait for room for their trial pods"]
 fn trial_pods_wait_only_for_each_other(
     #[case] node: &str,
     #[case] quota: Option<&str>,

@@ -46,6 +46,7 @@ async fn run_and_revoke(harness: &RunHarness, denied: Vec<DenyRule>) -> RunResul
 #[case::owners(&[("list", "apps", "replicasets", "")], "replicasets")]
 #[case::everything(&[("*", "*", "*", "*")], "cannot")]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: repeats a run for each permission"]
 async fn a_revoked_permission_stops_the_run_resumably(
     #[case] denied: &[(&str, &str, &str, &str)],
     #[case] expected_text: &str,

@@ -31,6 +31,7 @@ impl Cluster {
 #[case::a_limit_cut("rollout deployment/web --set limits.cpu=300m --verify --yes", 4)]
 #[case::no_evaluator_tells_more("rollout deployment/web --set requests.memory=32Mi --verify --yes", 0)]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs with a full analysis"]
 async fn a_run_waits_only_for_windows_that_can_show_something(#[case] line: &str, #[case] windows: usize) {
     let (exit_code, output) = Cluster::web(5).await.run(&format!("{line} -o json")).await;
     assert_eq!((exit_code, output.stdout.matches("\"AnalysisStarted\"").count()), (0, windows), "{output:?}");

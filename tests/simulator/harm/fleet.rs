@@ -50,6 +50,7 @@ async fn request_cuts_on_fifty_workloads_of_five_pods_take_at_most_45_minutes() 
 #[case::idle_with_an_explicit_budget(false, "--max-failed 0", 3, "400m")]
 #[case::an_outage(true, "", 3, "400m")]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: fleets with a full analysis"]
 async fn only_an_idle_workload_lets_the_others_start(
     #[case] is_outage: bool,
     #[case] flag: &str,

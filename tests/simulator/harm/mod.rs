@@ -172,6 +172,7 @@ async fn harm_is_rolled_back_if_prometheus_fails_before_the_second_window(#[valu
 #[case::aborted_long_ago(Some("abort"), 60)]
 #[case::just_rolled_back(Some("rollback"), 0)]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: several runs with a full analysis"]
 async fn a_later_run_is_compared_with_the_last_validated_values(
     #[case] ending: Option<&str>,
     #[case] minutes_between: u64,

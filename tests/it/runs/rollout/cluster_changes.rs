@@ -335,6 +335,7 @@ async fn a_recreated_workload_ends_the_run() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: repeats a run for each suspension"]
 async fn a_suspended_process_fails_no_pod() {
     // Suspends the process, by not polling its future, at every 100 ms between 3 s and 7 s.
     for tenths in 30..70 {

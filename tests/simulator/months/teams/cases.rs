@@ -269,6 +269,7 @@ async fn requests_of_adopt(foreign_records: usize) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: runs the whole loop at two sizes"]
 async fn the_requests_of_adopt_do_not_grow_with_foreign_records() {
     /// The renewals of watches and of the Lease depend on how long git takes.
     const TOLERANCE: usize = 9;

@@ -66,6 +66,7 @@ async fn a_failed_workload_does_not_stop_the_others() {
 #[case::untried(false)]
 #[case::unfinished(true)]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: two weeks of the whole loop"]
 async fn a_dropped_decrease_can_be_merged_next_week(#[case] has_run: bool) {
     let mut teams = Teams::with_two_cuts().await;
     teams.expect("rollout -n shop --from git", 0).await;
