@@ -211,6 +211,16 @@ fn a_cancellation_of_two_resizes_keeps_a_pod_guaranteed() {
 }
 
 #[test]
+fn a_decrease_that_a_superseded_run_has_left_is_taken_back() {
+    let events = vec![
+        Event::Kapr("rollout deployment/web --requests=cpu=300m --limits=cpu=300m --timeout=20s"),
+        Event::Kubectl { resize: Resize::Stuck, pods: 2 },
+        Event::Kapr("rollout deployment/web --requests=cpu=700m --limits=cpu=700m"),
+    ];
+    on_paused_clock(run(false, events));
+}
+
+#[test]
 fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
     on_paused_clock(async {
         let mut user = User::new(true).await;

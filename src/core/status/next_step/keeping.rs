@@ -39,7 +39,7 @@ impl CurrentState<'_> {
     pub(super) fn validation(&self) -> Option<Next> {
         let by_hand = self.standing.unvalidated(&self.standing.pod_only.by_hand);
         if by_hand.is_empty() {
-            return None;
+            return Some(NextStep::Undo(vec![self.undo_of(&self.left_by_superseded_runs())?]).into());
         }
 
         let current = self.replicas().map(|pod| pod.desired_of(by_hand.keys())).collect::<BTreeSet<_>>();
@@ -57,10 +57,29 @@ impl CurrentState<'_> {
 
     /// Takes back the decreases by another client. An increase may be what keeps the pods alive.
     pub(super) fn return_to_template(&self) -> Option<Suggestion> {
+        self.undo_of(&self.standing.untested_by_hand())
+    }
+
+    /// The next run takes such values back, unless it has to leave a pod to another client.
+    fn left_by_superseded_runs(&self) -> ContainerResources {
+        let runs = self.observed.record.summaries(self.observed.now);
+        let standing = self.standing.values();
+        let unvalidated = self.standing.unvalidated(&self.standing.pod_only.all);
+        let left = unvalidated.settings().filter(|value| {
+            let mut with_value = runs.iter().filter(|run| run.started.target.has(value));
+            standing.amount(&value.slot).is_none()
+                && with_value.all(|run| matches!(run.outcome, RunOutcome::Superseded { .. }))
+        });
+        left.collect()
+    }
+
+    /// The rollout that returns the decreases among these values to the template.
+    fn undo_of(&self, values: &ContainerResources) -> Option<Suggestion> {
         let template = &self.observed.workload.template;
-        let cuts = lowered(&self.standing.untested_by_hand(), [template]);
+        let cuts = lowered(values, [template]);
         let old = cuts.settings().filter_map(|cut| Some(Setting { amount: template.given(&cut.slot)?, ..cut }));
-        Some(self.rollout(&old.collect())?.with_purpose(Purpose::ReturnToTemplate))
+        let old = Some(old.collect::<ContainerResources>()).filter(|old| !old.is_empty())?;
+        Some(self.rollout(&old)?.with_purpose(Purpose::ReturnToTemplate))
     }
 
     /// `None` if the template and the pods have the values that stand.
