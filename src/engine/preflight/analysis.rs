@@ -168,8 +168,7 @@ impl PreflightRunner<'_> {
             }
             policy.evaluators = selection.evaluators;
             policy.chosen = selection.chosen;
-            report.evaluator_notice = Some(report.notices.len());
-            report.notices.push(selection.summary);
+            announce_evaluators(report, selection.summary);
             report.not_checked.extend(selection.not_checked);
         }
         policy.http_metrics = policy.http_metrics.take().filter(|_| policy.uses_request_metrics());
@@ -177,6 +176,11 @@ impl PreflightRunner<'_> {
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))
     }
+}
+
+fn announce_evaluators(report: &mut PreflightReport, summary: String) {
+    report.evaluator_notice = Some(report.notices.len());
+    report.notices.push(summary);
 }
 
 /// Detects the names of the pods' container metrics, and gives them to the policy and the client.

@@ -209,7 +209,7 @@ pub(crate) fn print_review(session: &Session, review: &BranchReview, message: Op
             return print(&format!("{line}\n"));
         }
         OutputFormat::Table | OutputFormat::Wide => {
-            print(&review::table(review, stdout_columns(), &session.connection_flags))?
+            print(&review::table(review, stdout_columns(), &session.connection_flags))?;
         }
         _ => {}
     }

@@ -208,13 +208,13 @@ fn take_refusal(workloads: &mut [Surveyed<'_>], options: Options<'_>, has_work: 
     if options.is_sequence {
         let blocks = |error: &mut CommandError| !(has_work && (error.is_denial() || error.needs_new_pods()));
         let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
-        let error = workloads.iter_mut().find_map(|surveyed| {
+        return workloads.iter_mut().find_map(|surveyed| {
+            let workload = &surveyed.member.workload;
             let error = surveyed.error.take_if(blocks)?;
-            Some(if has_namespaces { error.in_namespace(&surveyed.member.workload.namespace) } else { error })
-        })?;
-        return Some(
-            error.hint("no workload was changed; to roll out the others, name only them, or add --parallel 1"),
-        );
+            let error = if has_namespaces { error.in_namespace(&workload.namespace) } else { error };
+            let advice = "to roll out the others, name only them, or add --parallel 1";
+            Some(error.hint(format!("no workload was changed, because {workload} is refused; {advice}")))
+        });
     }
     let refuses_all = options.is_implied && !has_work && !options.is_dry_run;
     workloads.iter_mut().find_map(|surveyed| surveyed.error.take()).filter(|_| refuses_all)
