@@ -221,6 +221,25 @@ fn a_decrease_that_a_superseded_run_has_left_is_taken_back() {
 }
 
 #[test]
+fn a_deferred_rollback_is_not_cancelled_under_another_field_manager() {
+    on_paused_clock(async {
+        let mut user = User::new(true).await;
+        assert_eq!(
+            user.kapr("rollout deployment/web --requests=cpu=300m --limits=cpu=300m --pause=0s --deferred-timeout=20s")
+                .await,
+            0
+        );
+        user.shop.sandbox.apply(deployment("filler", 1, &json!({"requests": {"cpu": "5400m"}}))).await.unwrap();
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(user.kapr("rollback deployment/web").await, 4);
+
+        let status = user.shop.document("status deployment/web").await;
+        let steps = status["next"].as_array().unwrap();
+        assert!(!steps.is_empty() && steps.iter().all(|step| !text(step).contains("300m")), "{steps:?}");
+    });
+}
+
+#[test]
 fn a_rollback_keeps_a_hotfix_from_after_a_superseded_run() {
     on_paused_clock(async {
         let mut user = User::new(true).await;

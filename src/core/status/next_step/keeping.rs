@@ -66,9 +66,9 @@ impl CurrentState<'_> {
         let standing = self.standing.values();
         let unvalidated = self.standing.unvalidated(&self.standing.pod_only.all);
         let left = unvalidated.settings().filter(|value| {
-            let mut with_value = runs.iter().filter(|run| run.started.target.has(value));
-            standing.amount(&value.slot).is_none()
-                && with_value.all(|run| matches!(run.outcome, RunOutcome::Superseded { .. }))
+            let last_run = runs.iter().rfind(|run| run.started.target.has(value));
+            let is_superseded = last_run.is_some_and(|run| matches!(run.outcome, RunOutcome::Superseded { .. }));
+            is_superseded && standing.amount(&value.slot).is_none()
         });
         left.collect()
     }

@@ -6,8 +6,9 @@ use super::{Diagnosis, Remedy};
 use crate::core::model::pod::stalled_resize::cancelling_values;
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::resources::json_patch::replace_amount;
-use crate::core::model::resources::{ContainerResources, format_set_flags};
+use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::record::journal::Run;
 use crate::core::status::trouble::Trouble;
 
 impl Diagnosis<'_> {
@@ -40,11 +41,25 @@ impl Diagnosis<'_> {
     /// An undo is never cancelled. It cannot complete beside another client's stalled values, so those are.
     fn values_to_cancel(&self, pod: &PodView) -> ContainerResources {
         let values = cancelling_values(pod);
-        let is_of_undo = pod.is_resized_by_kapr() && !self.undo.steps.is_empty();
-        let Some(run) = self.record.run.as_ref().filter(|_| is_of_undo) else { return values };
+        let Some(run) = self.record.run.as_ref().filter(|_| !self.undo.steps.is_empty()) else { return values };
 
-        let others = values.settings().filter(|value| run.started.target.given(&value.slot).is_none());
-        others.filter(|value| self.workload.template.gives(value)).collect()
+        let desired = pod.desired_of(values.keys());
+        let restored = self.restored_on(run, pod);
+        let of_others = values.settings().filter(|value| {
+            let is_of_undo = restored.iter().any(|old| old.slot == value.slot && desired.has(old));
+            let is_beside_run = run.started.target.given(&value.slot).is_none() && self.workload.template.gives(value);
+            !is_of_undo && (is_beside_run || !pod.is_resized_by_kapr())
+        });
+        of_others.collect()
+    }
+
+    /// What a rollback gives the pod. The pod's last field manager does not tell, because `--field-manager` can rename it.
+    fn restored_on(&self, run: &Run, pod: &PodView) -> Vec<Setting> {
+        let baseline = run.pods.get(&pod.uid).into_iter().flat_map(|recorded| recorded.baseline.settings());
+        let mut restored = baseline.filter(|old| run.started.target.given(&old.slot).is_some()).collect::<Vec<_>>();
+        restored.extend(self.undo.restored_values().settings());
+        restored.extend(self.standing.restored.iter().flat_map(|earlier| earlier.values.settings()));
+        restored
     }
 }
 
