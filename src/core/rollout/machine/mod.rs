@@ -24,6 +24,7 @@ mod progress;
 mod properties;
 mod reconciler;
 mod result;
+mod rollback;
 mod stages;
 mod standing;
 mod startup;

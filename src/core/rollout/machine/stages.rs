@@ -1,11 +1,10 @@
-//! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
+//! Stage transitions of a running rollout: between steps, and to the end. `rollback.rs` has those of a rollback.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use super::analysis;
-use super::health::raise;
 use super::persist;
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
@@ -21,12 +20,8 @@ use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::policy::Pause;
-use crate::core::record::startup::StartupCheck;
-use crate::core::rollout::control::resized_pods;
 use crate::core::rollout::event::Event;
-use crate::core::rollout::final_check::rollback::ChangedValues;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
-use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
 /// By default, Kubernetes evicts a pod from a node that has not been ready for this long.
 const UNREADY_NODE_TOLERATION: Duration = Duration::from_mins(5);
@@ -273,7 +268,7 @@ impl Rollout {
         Progress::changed_if(timed_out)
     }
 
-    fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {
+    pub(super) fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {
         if self.run.started.policy.evicts() {
             let evicted = self.pods.values_mut().filter(|pod| pod.disposition == Some(PodDisposition::Evicted));
             evicted.filter(|pod| pod.is_gone()).for_each(|pod| pod.since = observation.connected_now);
@@ -341,118 +336,6 @@ impl Rollout {
                 .is_some_and(|view| cannot_start(view) && view.created_at <= Some(self.run.at));
             !out.deadlines.has_elapsed(pod.since, if was_stuck { timeout.min(STUCK_POD_GRACE) } else { timeout })
         })
-    }
-
-    pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let cause = self.shared_failure(&cause, observation).unwrap_or(cause);
-        let cause = raise::unrelated_crash(&self.run, &cause, observation).unwrap_or(cause);
-        let pods = resized_pods(&self.run);
-        self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
-        // Deny the revision now, regardless of how the rollback ends.
-        // The exception is a failed replacement pod: the rollback must first show that it starts with the old values.
-        if cause.denies_revision() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
-            let revision = self.run.started.revision.clone();
-            out.entries.push(Entry::Denied { revision, cause: cause.clone() });
-        }
-        out.events.push(Event::RollbackStarted { cause, pods });
-        // A replacement may need capacity that only the rollback frees.
-        self.restart_replacement_timeouts(observation);
-        self.reconcile_new_goal(observation, out);
-    }
-
-    /// Reconciles every selected pod after the run's goal has changed.
-    fn reconcile_new_goal(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        self.startup.reset_phase();
-        if observation.outage.is_none() {
-            return self.reconcile_pods(self.run.pods.keys().cloned().collect(), observation, out);
-        }
-        // Make every pod due, so that it is reconciled as soon as the connection is back.
-        self.counts.deadline = Some(observation.connected_now);
-        self.pods.values_mut().for_each(|pod| pod.deadline = Some(observation.connected_now));
-    }
-
-    fn advance_rollback(
-        &mut self,
-        cause: Cause,
-        is_abort: bool,
-        observation: &Observation<'_>,
-        out: &mut PendingOutput,
-    ) -> Progress {
-        let has_just_begun = out.entries.iter().any(|entry| matches!(entry, Entry::RollbackStarted { .. }));
-        self.adopting.awaits_policy_removal = has_just_begun && self.adopting.has_pending_policy;
-
-        let keeps_adoption = self.run.keeps_adoption();
-        let progress = if keeps_adoption { Progress::Continue } else { self.restore_template(observation, out) };
-        if progress.blocks() {
-            return progress;
-        }
-        if !is_abort {
-            persist::roll_back_mutated_pods(self, observation, out);
-        }
-        let is_policy_restored = keeps_adoption || persist::restore_removed_policy(self, observation, out);
-        let progress = self.restore_replacement(&cause, is_abort, observation, out);
-        if progress.blocks() {
-            return progress;
-        }
-        if !is_abort && matches!(cause, Cause::Requested { .. }) {
-            self.roll_back_inheriting_pods(observation, out);
-        }
-        if !is_policy_restored || self.adopting.awaits_policy_removal || self.counts.restoring > 0 {
-            return Progress::Waiting;
-        }
-        // An abort does not wait for the replacements of evicted pods.
-        if !is_abort && !self.finish_replacement_wait(observation, out) {
-            return Progress::Waiting;
-        }
-        let Some(cause) = self.final_cause(cause, observation, out) else { return Progress::Waiting };
-        let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
-        let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
-        let (ending, not_restored) = if let Cause::Requested { by } = &cause
-            && is_abort
-        {
-            (RunOutcome::Aborted { by: by.clone() }, Vec::new())
-        } else if not_restored.is_empty() {
-            (RunOutcome::RolledBack { cause }, not_restored)
-        } else {
-            (RunOutcome::RollbackIncomplete { cause }, not_restored)
-        };
-        self.end_with_unrestored(ending, not_restored, out);
-        Progress::Changed
-    }
-
-    /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
-    fn roll_back_inheriting_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let ObservedWorkload::Present(workload) = observation.workload else { return };
-        // Finding the usual baseline is not free, so the selected pods are examined only once.
-        let is_first_pass = !std::mem::replace(&mut self.has_examined_baselines, true);
-        let candidates = self.pods.iter().filter(|(_, pod)| is_first_pass || pod.disposition.is_none());
-        let mut candidates = candidates.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
-        if candidates.peek().is_none() {
-            return;
-        }
-        let mut pods = ChangedValues::of(&self.run, workload).inheriting_pods(workload, candidates);
-        if !pods.is_empty()
-            && let Some(deploy) = StuckDeploy::of_rollback(&self.run, workload, observation.pods.values())
-        {
-            pods.retain(|(pod, _)| !deploy.spares(pod));
-        }
-        if !pods.is_empty() {
-            let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
-            self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));
-            self.reconcile_pods(uids, observation, out);
-        }
-    }
-
-    /// Returns whether the wait for replacements of evicted pods is over. On timeout, marks the last evicted pod
-    /// `NotRestored`.
-    fn finish_replacement_wait(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
-        let uid = awaited.uid.clone();
-        let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
-        if let Some(pod) = self.pods.get_mut(&uid).filter(|_| timed_out) {
-            pod.progress = PodProgress::NotRestored("it was evicted, and no replacement is ready".into());
-        }
-        timed_out
     }
 
     pub(super) fn end(&mut self, ending: RunOutcome, out: &mut PendingOutput) {
