@@ -159,6 +159,8 @@ fn started_rollout(count: usize) -> Rollout {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        confirmed: None,
+        kept: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -97,7 +97,10 @@ fn poison_cause(cause: &mut Cause, payload: &str) {
             (*evaluator, *message, *query) = (payload.into(), payload.into(), payload.into());
         }
         Cause::Inconclusive { evaluator, message, .. } => (*evaluator, *message) = (payload.into(), payload.into()),
-        Cause::NoPodsLeft { message } | Cause::WorkloadGone { message } | Cause::StartupInconclusive { message } => {
+        Cause::NoPodsLeft { message }
+        | Cause::UnsafeDecrease { message }
+        | Cause::WorkloadGone { message }
+        | Cause::StartupInconclusive { message } => {
             *message = payload.into();
         }
         Cause::Preempted { pods } => *pods = vec![payload.into()],

@@ -143,6 +143,8 @@ impl RecordBuilder {
             not_admitted: None,
             task: RunTask::Rollout,
             limits_fit_usage: false,
+            confirmed: None,
+            kept: Vec::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,

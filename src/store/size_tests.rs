@@ -68,6 +68,8 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        confirmed: None,
+        kept: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

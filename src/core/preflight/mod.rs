@@ -383,6 +383,8 @@ impl PreflightReport {
             task: RunTask::Rollout,
             unwell_pods: self.plan.unwell_pods,
             limits_fit_usage: self.limits_fit_usage(spec),
+            confirmed: None,
+            kept: Vec::new(),
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

@@ -314,6 +314,8 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         not_admitted: None,
         task: RunTask::Rollout,
         limits_fit_usage: false,
+        confirmed: None,
+        kept: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -36,6 +36,16 @@ impl ContainerResources {
         self.get(&slot.container)?.with_implied_requests().get(slot.key)
     }
 
+    /// The highest amount that any of these gives in each slot.
+    pub(crate) fn highest<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut highest = Self::new();
+        for (name, values) in all.into_iter().flatten() {
+            let known = highest.entry(name.clone()).or_default();
+            *known = known.combine(&values.with_implied_requests(), u64::max);
+        }
+        highest
+    }
+
     /// Whether this template gives a new pod the value.
     pub(crate) fn gives(&self, setting: &Setting) -> bool {
         self.given(&setting.slot) == Some(setting.amount)

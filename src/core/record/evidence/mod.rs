@@ -90,6 +90,7 @@ impl Checks {
                 | Cause::Inconclusive { .. }
                 | Cause::StartupInconclusive { .. }
                 | Cause::NoPodsLeft { .. }
+                | Cause::UnsafeDecrease { .. }
                 | Cause::Preempted { .. }
                 | Cause::WorkloadGone { .. }
                 | Cause::Requested { .. },

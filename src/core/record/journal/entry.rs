@@ -1,16 +1,14 @@
-//! Record entries, as they are serialized, and the record format that each requires. `run.rs` defines their effect on a
-//! run.
+//! Record entries, as they are serialized. `run.rs` defines their effect on a run, and `format.rs` the record format that
+//! each requires.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::Record;
 pub(crate) use super::generations::Generations;
 use super::rescue::{OomKill, Rescue};
 use crate::core::analysis::caveat::Gap;
-use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::measurement::gate::ServerTiming;
 use crate::core::analysis::usage::UsageHistory;
@@ -21,11 +19,10 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::adoption::Adoption;
-use crate::core::record::journal::{RunTask, UnwellPods};
-use crate::core::record::persist::Persist;
+use crate::core::record::journal::{Confirmed, KeptValue, RunTask, UnwellPods};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
-use crate::core::record::run::policy::{Pause, Policy};
+use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::timeline::ReplacedEdits;
 use crate::core::record::startup::StartupCheck;
 
@@ -141,6 +138,14 @@ pub enum Entry {
     },
     /// The rollback also undoes what came before the run in the same change, so the pods get other baselines.
     EditsUndone(ReplacedEdits),
+    /// A person has confirmed the run again, against these values of the template.
+    Reconfirmed {
+        template: ContainerResources,
+    },
+    /// The rollback leaves these values as they are, because lowering them is dangerous.
+    ValuesKept {
+        values: Vec<KeptValue>,
+    },
     /// A process resumed the run. Clears any supersede request meant for the previous process.
     Resumed,
     /// The process stopped, and the run is unfinished.
@@ -243,6 +248,12 @@ pub struct RunStarted {
     /// Before the run, the working sets were known, and not above the lowered memory limits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub limits_fit_usage: bool,
+    /// `None` in older records, and for a run without steps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<Confirmed>,
+    /// What its last rollback has left as it is.
+    #[serde(default, rename = "keptValues", skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<KeptValue>,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
@@ -318,119 +329,7 @@ pub enum ExclusionReason {
     Evicted,
 }
 
-/// The first format with adoption.
-const ADOPTION_SCHEMA: u32 = 3;
-/// The first format with pod-level resources.
-const POD_LEVEL_SCHEMA: u32 = 4;
-/// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
-const STARTUP_CHECK_SCHEMA: u32 = 5;
-/// The first format with manual approval and the `latency` and `errors` evaluators.
-const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
-/// The first format with the `cpu-starvation` and `memory-pressure` evaluators.
-const STARVATION_AND_THRASHING_SCHEMA: u32 = 7;
-/// The first format whose rollback undoes several runs. An older reader would take the first of them for valid.
-const UNDONE_EDITS_SCHEMA: u32 = 8;
-/// The first format with accepted symptoms.
-const ACCEPTANCE_SCHEMA: u32 = 9;
-
-/// The first format with the OOM kills of a rescue.
-const OOM_KILL_SCHEMA: u32 = 10;
-
-/// The first format whose timelines have the hold of a reviewer's value.
-const REVIEWER_HOLD_SCHEMA: u32 = 11;
-
-/// The first format with a prepared revision. An older reader would leave its labels on the pods.
-const PREPARATION_SCHEMA: u32 = 12;
-
-/// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
-fn policy_schema(policy: &Policy) -> Option<u32> {
-    let analysis = &policy.analysis;
-    if analysis.selects(cpu_starvation::NAME) || analysis.selects(memory_pressure::NAME) {
-        return Some(STARVATION_AND_THRASHING_SCHEMA);
-    }
-    (policy.pause == Pause::Manual || analysis.uses_request_metrics()).then_some(APPROVAL_AND_HTTP_METRICS_SCHEMA)
-}
-
-impl Append {
-    pub fn new(at: Timestamp, by: String, entries: Vec<Entry>) -> Self {
-        let schema = entries.iter().map(Entry::schema).max().unwrap_or(1);
-        Self { schema, at, by, entries }
-    }
-
-    /// Raises the format to what the record's state requires. For example, a version without adoption must not resume
-    /// or supersede a run that may have paused its workload.
-    #[must_use]
-    pub fn with_schema_for(mut self, record: &Record) -> Self {
-        if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
-            self.schema = self.schema.max(ADOPTION_SCHEMA);
-        }
-        if record.run.as_ref().is_some_and(|run| run.preparation().is_some()) {
-            self.schema = self.schema.max(PREPARATION_SCHEMA);
-        }
-        if record.has_overruled_proposals() {
-            self.schema = self.schema.max(REVIEWER_HOLD_SCHEMA);
-        }
-        if record.has_undone_edits() {
-            self.schema = self.schema.max(UNDONE_EDITS_SCHEMA);
-        }
-        if record.has_startup_check() {
-            self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
-        }
-        self.schema = record.policies().filter_map(policy_schema).fold(self.schema, u32::max);
-        self
-    }
-}
-
 impl Entry {
-    /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
-    /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
-    fn schema(&self) -> u32 {
-        if matches!(self, Self::Adopting(adoption) if adoption.preparation.is_some()) {
-            return PREPARATION_SCHEMA;
-        }
-        if matches!(self, Self::OomKilled { .. }) {
-            return OOM_KILL_SCHEMA;
-        }
-        if matches!(self, Self::Accepted { .. }) {
-            return ACCEPTANCE_SCHEMA;
-        }
-        if matches!(self, Self::EditsUndone(_)) {
-            return UNDONE_EDITS_SCHEMA;
-        }
-        if let Self::RunStarted(started) = self
-            && let Some(schema) = policy_schema(&started.policy)
-        {
-            return schema;
-        }
-        if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
-            || matches!(self, Self::Startup { .. })
-        {
-            return STARTUP_CHECK_SCHEMA;
-        }
-        if matches!(self, Self::RunStarted(started) if started.has_pod_level_resources) {
-            return POD_LEVEL_SCHEMA;
-        }
-        let adopts = matches!(self, Self::RunStarted(started) if matches!(started.policy.persist, Persist::Adopt));
-        let needs_format_3 = matches!(
-            self,
-            Self::Adopt { .. } | Self::Adopting(_) | Self::TemplateRestored { .. } | Self::PersistenceRestored
-        );
-        if adopts || needs_format_3 {
-            return ADOPTION_SCHEMA;
-        }
-        let needs_format_2 = matches!(
-            self,
-            Self::RollbackStarted { is_abort: true, .. }
-                | Self::RollbackStarted { cause: Cause::Preempted { .. }, .. }
-                | Self::Ended {
-                    ending: RunOutcome::RolledBack { cause: Cause::Preempted { .. } }
-                        | RunOutcome::RollbackIncomplete { cause: Cause::Preempted { .. } },
-                    ..
-                }
-        );
-        if needs_format_2 { 2 } else { 1 }
-    }
-
     /// Whether the entry may follow the end of a run: to roll it back, or to check and persist its values.
     pub(super) const fn reopens_run(&self) -> bool {
         matches!(self, Self::RollbackStarted { .. } | Self::Adopt { .. } | Self::Startup { .. })
@@ -460,6 +359,8 @@ impl Entry {
             Self::TrialPodRequested => "trialPodRequested",
             Self::TrialPodDeleted => "trialPodDeleted",
             Self::EditsUndone(_) => "editsUndone",
+            Self::Reconfirmed { .. } => "reconfirmed",
+            Self::ValuesKept { .. } => "valuesKept",
             Self::Resumed => "resumed",
             Self::Stopped(_) => "stopped",
             Self::Ended { .. } => "ended",

@@ -29,13 +29,17 @@
 //! | `stopped` | a signal, timeout, takeover, lost permission or inconclusive analysis, with no patch request in flight | unchanged |
 //! | `stopped` with `AwaitingApproval` | with `--pause manual`, in place of `passed` until the step is approved | Pausing |
 //! | `resumed` | a process resumes the run; clears takeover requests | unchanged |
+//! | `reconfirmed` | a person confirms a run again, after someone has raised a value in the template | unchanged |
+//! | `valuesKept` | a rollback finds that lowering a value is dangerous, before it lowers any | unchanged |
 //! | `wish` | another process asks the lease holder to make way for its revision | unchanged |
 //! | `allowed` | `allow` removes a revision from the deny-list | unchanged |
 //! | `ended` | the run has an outcome; in a rollback, once no lost patch can still apply | Ended |
 
 pub mod adoption;
 mod compacted;
+mod decreases;
 mod entry;
+mod format;
 mod generations;
 mod persistence;
 mod pod;
@@ -53,6 +57,7 @@ use jiff::Timestamp;
 
 pub use self::compacted::{Acceptance, CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
+pub use decreases::{Confirmed, KeptValue};
 pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
 pub use pod::PodDisposition;
@@ -79,7 +84,7 @@ use crate::core::model::resources::ContainerResources;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 12;
+pub const SCHEMA: u32 = 13;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -187,6 +192,21 @@ impl Record {
             || self.compacted.runs.iter().any(|run| !run.started.overruled.is_empty())
     }
 
+    /// Whether a hazard has ended a run, or has limited its rollback.
+    fn has_hazards(&self) -> bool {
+        let is_hazard = |cause: Option<&Cause>| matches!(cause, Some(Cause::UnsafeDecrease { .. }));
+        let of_last_run = self.run.as_ref().is_some_and(|run| {
+            let cause = if let Stage::RollingBack { cause, .. } = &run.stage {
+                Some(cause)
+            } else {
+                run.outcome().and_then(RunOutcome::cause)
+            };
+            is_hazard(cause) || !run.started.kept.is_empty()
+        });
+        of_last_run
+            || self.compacted.runs.iter().any(|run| is_hazard(run.outcome.cause()) || !run.started.kept.is_empty())
+    }
+
     fn has_undone_edits(&self) -> bool {
         self.run.as_ref().is_some_and(|run| !run.undone_edits.is_empty())
             || self.compacted.runs.iter().any(|run| !run.undone_edits.is_empty())
@@ -234,6 +254,8 @@ impl Record {
             overruled: [].into(),
             not_admitted: None,
             limits_fit_usage: false,
+            confirmed: None,
+            kept: Vec::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
@@ -314,6 +336,8 @@ impl Record {
             | Entry::PodsExcluded { .. }
             | Entry::RollbackStarted { .. }
             | Entry::EditsUndone(_)
+            | Entry::Reconfirmed { .. }
+            | Entry::ValuesKept { .. }
             | Entry::Resumed
             | Entry::Stopped(_)
             | Entry::Ended { .. }) => {

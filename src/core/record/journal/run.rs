@@ -248,6 +248,8 @@ impl Run {
             Entry::TemplateRestored { unrestored } => (self.adoption, self.unrestored_template) = (None, unrestored),
             Entry::RollbackStarted { cause, is_abort } => self.start_rollback(cause, is_abort, at),
             Entry::EditsUndone(replaced) => self.undo_edits(replaced),
+            Entry::Reconfirmed { template } => self.confirm_template(template, at),
+            Entry::ValuesKept { values } => self.started.kept.extend(values),
             Entry::Resumed => self.resume(at),
             Entry::Stopped(reason) => self.stop(reason, at),
             Entry::Ended { ending, not_restored, preempted } => self.end(ending, not_restored, preempted, at),
@@ -268,6 +270,8 @@ impl Run {
 
     fn start_rollback(&mut self, cause: Cause, is_abort: bool, at: Timestamp) {
         self.keeps_validation = is_abort && matches!(self.stage, Stage::Persisting { .. });
+        // A repeated rollback judges its decreases again.
+        self.started.kept.clear();
         self.enter(Stage::RollingBack { cause, since: at, is_abort });
     }
 

@@ -100,6 +100,8 @@ pub enum Cause {
     StartupFailed(StartupFailure),
     /// The startup check did not pass, for a reason unrelated to the values.
     StartupInconclusive { message: String },
+    /// Since the confirmation, a heap has outgrown the new memory limit, or a container was OOM-killed at the old one.
+    UnsafeDecrease { message: String },
     /// No pod is left to resize or to validate the change on. The message has details, if there are any.
     #[serde(rename = "NothingLeft")]
     NoPodsLeft {
@@ -172,6 +174,7 @@ impl Cause {
             | Self::StartupFailed(_) => true,
             Self::Inconclusive { .. }
             | Self::StartupInconclusive { .. }
+            | Self::UnsafeDecrease { .. }
             | Self::NamespaceLimit { .. }
             | Self::NotSent { .. }
             | Self::NoPodsLeft { .. }
@@ -275,7 +278,7 @@ impl fmt::Display for Cause {
             Self::StartupFailed(failure) => write!(f, "startup check failed: {failure}"),
             Self::StartupInconclusive { message } => write!(f, "startup check inconclusive: {message}"),
             Self::NoPodsLeft { message } if message.is_empty() => write!(f, "no eligible pod is left to resize"),
-            Self::NoPodsLeft { message } => f.write_str(message),
+            Self::NoPodsLeft { message } | Self::UnsafeDecrease { message } => f.write_str(message),
             Self::Preempted { pods } => write!(f, "the scheduler preempted other pods: {}", pods.join(", ")),
             Self::WorkloadGone { message } => write!(f, "{message}"),
             Self::Requested { by } => write!(f, "rollback requested by {by}"),

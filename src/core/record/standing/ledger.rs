@@ -228,7 +228,8 @@ impl Ledger {
         }
         let fate = Fate::of(run);
         let mut changes = BTreeMap::new();
-        for tried in run.started.target.settings() {
+        // No manifest gets an old value that the rollback has found dangerous.
+        for tried in run.started.target.settings().filter(|tried| !run.started.keeps(&tried.slot)) {
             if let Some(change) = self.undo_setting(run, fate, &tried) {
                 changes.insert(tried.slot, change);
             }
@@ -247,7 +248,7 @@ impl Ledger {
 
         for source in between.chain([&run.started.template]) {
             let mut changes = BTreeMap::new();
-            for Setting { slot, .. } in run.started.target.settings() {
+            for Setting { slot, .. } in run.started.target.settings().filter(|one| !run.started.keeps(&one.slot)) {
                 let Some((tried, old)) = source.amount(&slot).zip(before.amount(&slot)) else { continue };
                 if tried != old && !destination.is_some_and(|run| run.has_left_in_template(&slot, tried)) {
                     changes.insert(slot, Change { tried, old, replaced_by: None });

@@ -1,0 +1,79 @@
+//! What a run records so that its decreases can be judged later: the amounts that the user has confirmed, and the values
+//! that its rollback has left as they are.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Run, RunStarted};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, Setting, Slot};
+
+/// The containers of a run's target, as they were when the user confirmed it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Confirmed {
+    pub at: Timestamp,
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub template: ContainerResources,
+    /// The highest amount of each value.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub pods: ContainerResources,
+    /// For each container whose memory limit changes, the largest heap in bytes that was known to be in effect, or zero.
+    /// A container whose settings could not be read is absent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub heaps: BTreeMap<String, u64>,
+    /// The newest OOM kill in the status of the pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_kill: Option<Timestamp>,
+}
+
+/// A value that a rollback has not lowered, on any pod or in the template.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KeptValue {
+    pub slot: Slot,
+    /// The hazard and its remedy.
+    pub reason: String,
+}
+
+impl Confirmed {
+    /// The pod's amount, if a resize has raised it since, and `value` would lower it.
+    pub(crate) fn raise_on(&self, pod: &PodView, value: &Setting) -> Option<u64> {
+        let resized_at = pod.resized_at?;
+        let slot = &value.slot;
+        let amount = pod.containers.get(&slot.container)?.desired.get(slot.key)?;
+        let in_template = self.template.given(slot);
+
+        let is_above_all = Some(amount) > self.pods.amount(slot).max(in_template);
+        // Another pod may have had even more.
+        let is_raised_since =
+            resized_at > self.at && pod.slots_resized_by_hand.contains(slot) && Some(amount) > in_template;
+        (amount > value.amount && (is_above_all || is_raised_since)).then_some(amount)
+    }
+}
+
+impl RunStarted {
+    /// Whether its rollback leaves this value as it is.
+    pub(crate) fn keeps(&self, slot: &Slot) -> bool {
+        self.kept.iter().any(|kept| kept.slot == *slot)
+    }
+}
+
+impl Run {
+    /// The value that someone has raised on a pod since the confirmation, if the run must therefore not select that pod.
+    pub(crate) fn raised_by_hand(&self, pod: &PodView) -> Option<Setting> {
+        let is_candidate = pod.resized_at.is_some() && !self.pods.contains_key(&pod.uid);
+        let confirmed = self.started.confirmed.as_ref().filter(|_| is_candidate)?;
+        self.started
+            .target
+            .settings()
+            .find_map(|value| Some(Setting { amount: confirmed.raise_on(pod, &value)?, ..value }))
+    }
+
+    pub(super) fn confirm_template(&mut self, template: ContainerResources, at: Timestamp) {
+        let pods = ContainerResources::highest(&self.distinct_baselines());
+        let of_older_record = Confirmed { at, pods, last_kill: Some(at), ..Confirmed::default() };
+        self.started.confirmed.get_or_insert(of_older_record).template = template;
+    }
+}
