@@ -127,7 +127,7 @@ impl CommandError {
 
     /// Whether the record or the branch refuses these values, which says nothing about other workloads.
     pub(crate) fn is_denial(&self) -> bool {
-        matches!(self.error.downcast_ref(), Some(PreflightError::Denied { .. } | PreflightError::Branch { .. }))
+        self.error.downcast_ref().is_some_and(PreflightError::is_denial)
     }
 
     /// Whether the user may not read or write something.

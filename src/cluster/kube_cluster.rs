@@ -164,10 +164,10 @@ impl KubeCluster {
         Ok(self.pods(workload).await?.pods)
     }
 
-    /// The usage of the workload's pods, and for a fleet that of its whole namespace.
+    /// The usage of the workload's pods, and for a fleet or a snapshot that of its whole namespace.
     pub(crate) async fn usage(&self, workload: &WorkloadView) -> SharedUsage {
         let namespace = &workload.reference.namespace;
-        if !self.has_informers(namespace) {
+        if !self.has_informers(namespace) && !self.is_snapshot {
             return UsageListing::read(&self.write, Some(namespace), &workload.selector).await.map(Arc::new);
         }
 

@@ -17,6 +17,7 @@ pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;
 mod generations;
+mod hazard_facts;
 mod json_api;
 mod next_pod;
 mod resize_mutation;

@@ -224,6 +224,8 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         quotas: Vec::new(),
         heap_checks: Vec::new(),
         oversized_volumes: BTreeSet::new(),
+        hazards: Vec::new(),
+        confirmed: crate::core::record::journal::Confirmed::default(),
         surge_warning: None,
         node_autoscaler: None,
         server_minor: 37,

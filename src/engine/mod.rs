@@ -12,6 +12,7 @@ mod analysis;
 pub mod eviction;
 pub(crate) mod final_check;
 pub(crate) mod followup;
+pub(crate) mod hazards;
 mod journal;
 mod lease;
 pub(crate) mod next_step;

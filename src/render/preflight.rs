@@ -16,7 +16,7 @@ use crate::core::model::workload::operator_owner::ResourceSource;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::argo;
 use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};
-use crate::core::preflight::runtime;
+use crate::core::preflight::hazards::{Evidence, Hazard};
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::Denial;
@@ -57,7 +57,7 @@ fn message(error: &PreflightError) -> Hint {
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
         E::WouldPreempt { workload, victims } => victims.message(workload),
         E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
-        E::HeapExceedsLimit { workload, check } => heap_exceeds_limit(workload, check),
+        E::Hazard { workload, hazard } => hazard_message(workload, hazard),
         E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),
         E::PrometheusNotConfigured { needed_by, reason, .. } => {
             format!("{needed_by} requires Prometheus, but none is configured and {reason}")
@@ -142,7 +142,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         }
         E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
-        E::HeapExceedsLimit { check, .. } => heap_hint(check).into_iter().map(Hint::from).collect(),
+        E::Hazard { workload, hazard } => Vec::from_iter(hazard.remedy(workload)),
         E::HistoryRisk { exceeds_memory_limit: true, .. } => {
             vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary").into()]
         }
@@ -393,17 +393,13 @@ pub(super) fn and_more(pods: usize) -> String {
     if pods > 1 { format!(" (and {} more)", pods - 1) } else { String::new() }
 }
 
-fn heap_exceeds_limit(workload: &WorkloadRef, check: &runtime::HeapCheck) -> String {
+fn hazard_message(workload: &WorkloadRef, hazard: &Hazard) -> String {
+    let Evidence::Heap { check, .. } = &hazard.evidence else { return format!("{workload}: {hazard}") };
     let (limit, size) = ResourceKey::LimitsMemory.display_pair(check.after, check.heap.max.bytes().unwrap_or_default());
     let (container, heap, setting) = (&check.container, check.heap_label(), check.setting_label());
     format!(
         "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
     )
-}
-
-fn heap_hint(check: &runtime::HeapCheck) -> Option<String> {
-    let limit = runtime::format_safe_limit(check.heap.max.bytes()?);
-    Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
 }
 
 fn prometheus_hints(candidates: &[String], provider_hint: Option<&str>) -> Vec<Hint> {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
+use super::hazards::{Evidence, Hazard};
 use super::next_pod::AdmissionObjection;
 use super::reversibility::IrreversibleChange;
-use super::runtime;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, Slot};
@@ -53,8 +53,8 @@ pub enum PreflightError {
     WouldPreempt { workload: WorkloadRef, victims: Preemption },
     /// A container would restart, and a PodDisruptionBudget never allows that. `reason` also stops an active run.
     RestartBlocked { pod: Box<str>, reason: String },
-    /// A memory limit would be lowered below an explicit heap size.
-    HeapExceedsLimit { workload: WorkloadRef, check: Box<runtime::HeapCheck> },
+    /// A decrease is too dangerous.
+    Hazard { workload: WorkloadRef, hazard: Box<Hazard> },
     /// `--require-history` found usage above the memory limit, or too little data.
     HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
     /// The feature `needed_by` requires Prometheus, but none is configured, and `reason` says why discovery chose none.
@@ -168,6 +168,16 @@ pub enum StartupCheckError {
 }
 
 impl PreflightError {
+    pub(crate) fn of_hazard(workload: &WorkloadRef, hazard: &Hazard) -> Self {
+        Self::Hazard { workload: workload.clone(), hazard: Box::new(hazard.clone()) }
+    }
+
+    /// Whether the record or the branch refuses the values, which says nothing about other workloads.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, Self::Denied { .. } | Self::Branch { .. })
+            || matches!(self, Self::Hazard { hazard, .. } if matches!(hazard.evidence, Evidence::Failed { .. }))
+    }
+
     /// Whether only new pods can get the values, as with those of `recommend --all-values`.
     pub(crate) fn needs_new_pods(&self) -> bool {
         if let Self::NoEligiblePods { reasons, .. } = self {

@@ -12,10 +12,11 @@ pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
 pub mod hand_resize;
+pub mod hazards;
 pub(crate) mod in_place;
 pub(crate) mod limit_range;
 pub mod next_pod;
-pub(crate) mod oom_denials;
+
 pub(crate) mod oom_raise;
 pub(crate) mod operator;
 pub mod plan;
@@ -24,6 +25,7 @@ pub(crate) mod refusals;
 mod rescue;
 mod restoration;
 pub(crate) mod reversibility;
+mod run_hazards;
 pub(crate) mod runtime;
 pub(crate) mod safety;
 mod selection;
@@ -58,7 +60,7 @@ use crate::core::analysis::usage::UsageHistory;
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
-use crate::core::record::journal::{Record, RunStarted, RunTask};
+use crate::core::record::journal::{Confirmed, Record, RunStarted, RunTask};
 use crate::core::record::persist::{Persist, TemplateResources};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::StartupMode;
@@ -90,6 +92,10 @@ pub struct PreflightReport {
     /// Heap settings of the containers whose memory limit changes.
     pub heap_checks: Vec<runtime::HeapCheck>,
     pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
+    /// What makes the run's decreases dangerous.
+    pub hazards: Vec<hazards::Hazard>,
+    /// Today's amounts, which a new run records.
+    pub confirmed: Confirmed,
     /// Set if no node can hold one more pod after the run.
     pub surge_warning: Option<String>,
     /// A node autoscaler that was detected from the cluster rather than from a node.
@@ -269,7 +275,7 @@ impl PreflightReport {
         is_incomplete.then_some(PreflightError::LastStepIncomplete { selected, eligible })
     }
 
-    /// Conflicts with operators, Argo Rollouts, heap settings and usage history. A resumed run is not checked again.
+    /// Conflicts with operators, Argo Rollouts, hazards and usage history. A resumed run is not checked again.
     pub(crate) fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let is_no_op = !self.has_work(spec) && !self.plan.pods.is_empty();
         if self.is_resumed(spec) || is_no_op {
@@ -280,7 +286,7 @@ impl PreflightReport {
             .into_iter()
             .chain(argo::update_in_progress(reference, &self.plan))
             .chain(argo::unsupported_persistence(reference, spec.policy.persist))
-            .chain(runtime::heap_errors(&self.heap_checks, reference))
+            .chain(self.hazard_errors(spec))
             .chain(self.history_errors(spec))
             .collect()
     }
@@ -383,8 +389,9 @@ impl PreflightReport {
             task: RunTask::Rollout,
             unwell_pods: self.plan.unwell_pods,
             limits_fit_usage: self.limits_fit_usage(spec),
-            confirmed: None,
+            confirmed: Some(self.confirmed.clone()),
             kept: Vec::new(),
+
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

@@ -21,11 +21,11 @@ impl PreflightReport {
             .collect()
     }
 
-    /// The most serious last: a memory limit.
-    pub(super) fn usage_warnings(&self, spec: &RunSpec) -> Vec<String> {
-        let mut values = spec.recommendation.containers().settings().collect::<Vec<_>>();
-        values.sort_by_key(|value| (value.slot.key.is_limit(), !value.slot.key.is_cpu()));
-        values.iter().filter_map(|value| self.usage.excess(value)).collect()
+    /// For the values that are too low although the run does not lower them. The others are hazards.
+    pub(super) fn usage_above_other_values(&self, spec: &RunSpec) -> Vec<String> {
+        let values = spec.recommendation.containers().settings();
+        let others = values.filter(|value| !self.hazards.iter().any(|hazard| hazard.is_usage_above(value)));
+        others.filter_map(|value| self.usage.excess(&value)).collect()
     }
 
     /// Whether a memory limit is cut, and no such limit is below a usage or lacks one.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::capacity::node_autoscaler::NodeAutoscaler;
-use super::{PreflightReport, RunSpec, oom_denials, recommender, runtime};
+use super::hazards::{self, Evidence};
+use super::{PreflightReport, RunSpec, recommender, runtime};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
 use crate::core::record::persist;
@@ -77,13 +78,19 @@ impl PreflightReport {
             warnings.add(self.preemption().map(|victims| victims.message(&workload.reference)));
         }
         warnings.add(unknown_owner_warning(workload).filter(|_| is_new_run));
-        warnings.add(runtime::heap_warnings(&self.heap_checks));
+        let path = self.write_path(spec);
+        let (of_usage, others): (Vec<_>, Vec<_>) =
+            self.tolerated_hazards(spec).partition(|hazard| matches!(hazard.evidence, Evidence::Usage(_)));
+        warnings.add(hazards::warnings(others, path));
+        warnings.add(runtime::heap_side_effects(&self.heap_checks));
         warnings.add(self.oversized_volumes.iter().map(ToString::to_string));
 
         if is_new_run {
             warnings.add(recommender::injected_warning(workload, target));
-            warnings.add_as(WarningKind::Usage, self.usage_warnings(spec));
-            warnings.add(oom_denials::warnings(&self.record, target));
+            warnings.add_as(WarningKind::Usage, self.usage_above_other_values(spec));
+        }
+        warnings.add_as(WarningKind::Usage, hazards::warnings(of_usage, path));
+        if is_new_run {
             if let Some(startup) = &self.safety.startup_warning {
                 let kind = if startup.lacks_check() { WarningKind::MissingCheck } else { WarningKind::Other };
                 warnings.add_as(kind, [startup.to_string()]);

@@ -22,8 +22,8 @@ use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::model::workload::WorkloadKind;
 use crate::core::model::workload::hpa::Hpa;
+use crate::core::preflight::hazards::highest_killed_limit;
 use crate::core::preflight::limit_range::LimitRanges;
-use crate::core::preflight::oom_denials;
 use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
 use crate::core::record::evidence::oom::LastKill;
@@ -279,7 +279,7 @@ impl Candidate {
             holds: context.holds.iter().filter(|hold| hold.slot.container == name).cloned().collect(),
             regressed: constraints.regressed.iter().filter(|value| value.cut.slot.container == name).collect(),
             unused: if self.is_named { None } else { context.unused_reason.map(|reason| Unused { reason, released }) },
-            denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), name),
+            denied_limit: highest_killed_limit(constraints.record.compacted.denied.values(), name),
             is_memory_limit_fixed: self.resizable().is_some()
                 && forbids_memory_limit_decrease(constraints.server_minor)
                 && self.instances(name).any(|(_, view)| !view.restarts_on.memory),

@@ -1,6 +1,8 @@
 //! Preflight: reads what `core::preflight` needs to decide whether a run may start. Each object is read once.
 
 mod analysis;
+mod dry_runs;
+mod hazards;
 mod next_pod;
 mod permissions;
 mod runtimes;
@@ -14,8 +16,6 @@ pub(crate) use self::permissions::run_permissions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-use futures::future::join_all;
 
 use self::analysis::Strictness;
 use super::{EngineError, Journal};
@@ -31,11 +31,10 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::namespaces;
 use crate::cluster::resources::node_autoscalers;
 use crate::cluster::resources::quotas::quotas;
-use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
+use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle};
 use crate::core::analysis::auto;
 use crate::core::eviction::mode::Mode;
 use crate::core::model::pod::PodView;
-use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
@@ -46,11 +45,10 @@ use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::refusals::restart_blocked;
-use crate::core::preflight::{DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec};
-use crate::core::record::journal::{Append, Record, Run};
+use crate::core::preflight::{PermissionPurpose, PersistPreflight, PreflightReport, RunSpec};
+use crate::core::record::journal::{Append, Confirmed, Record, Run};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::startup::StartupMode;
-use crate::core::rollout::effect::Resize;
 use crate::metrics::PrometheusClients;
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 
@@ -104,12 +102,6 @@ impl<E: Into<EngineError>> From<E> for PreflightFailure {
     }
 }
 
-/// The maximum number of pod shapes to dry-run. A shape is a group of pods with an identical patch.
-const MAX_SHAPES: usize = 32;
-
-/// How long a dry run retries after 429 responses.
-const DRY_RUN_RETRY_BUDGET: Duration = Duration::from_mins(1);
-
 /// Timeout for the best-effort write that marks a run as persisted.
 const STATUS_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -155,7 +147,7 @@ impl PreflightRunner<'_> {
         let plan = self.plan(&workload, &pods, spec, &policy);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
         let dry_runs = self.dry_runs(&workload, &plan, &pods, depth);
-        let (dry_runs, nodes, quotas, node_autoscaler, (heap_checks, oversized_volumes), usage) = tokio::join!(
+        let (dry_runs, nodes, quotas, node_autoscaler, runtimes, usage) = tokio::join!(
             dry_runs,
             self.node_capacity(namespace, &plan),
             quotas(read, namespace),
@@ -164,6 +156,8 @@ impl PreflightRunner<'_> {
             Box::pin(self.current_usage(&workload, &before, spec, depth))
         );
         let mut preflight = PreflightReport {
+            confirmed: Confirmed { heaps: runtimes.certain_heaps, ..Confirmed::default() },
+            hazards: Vec::new(),
             dry_runs: dry_runs?,
             safety,
             workload,
@@ -172,8 +166,8 @@ impl PreflightRunner<'_> {
             at: self.clock.now(),
             nodes,
             quotas: quotas.unwrap_or_default(),
-            heap_checks,
-            oversized_volumes,
+            heap_checks: runtimes.heap_checks,
+            oversized_volumes: runtimes.oversized_volumes,
             surge_warning: None,
             node_autoscaler,
             server_minor: self.version.minor,
@@ -233,6 +227,10 @@ impl PreflightRunner<'_> {
         depth: PreflightDepth,
     ) -> Result<(), PreflightFailure> {
         preflight.surge_warning = self.surge_warning(preflight).await;
+        let replicas = pods.iter().filter(|pod| preflight.workload.has_replica(pod)).collect::<Vec<_>>();
+        let mut readings = Box::pin(self.readings(preflight, spec, &replicas)).await;
+        preflight.note_amounts(spec, &replicas);
+        preflight.find_hazards(spec, &replicas, &readings);
         if depth != PreflightDepth::Recommendation {
             let warnings = self.annotation_warnings(&preflight.workload, &pods, spec).await;
             preflight.input_warnings.extend(warnings);
@@ -246,7 +244,12 @@ impl PreflightRunner<'_> {
         let may_start =
             || preflight.has_work(spec) && preflight.errors(spec).iter().all(PreflightError::is_lack_of_room);
         if matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Run) && may_start() {
-            self.final_checks(preflight, spec, pods, depth).await?;
+            self.final_checks(preflight, spec, pods.clone(), depth).await?;
+        }
+        // An analysis adds the usage that Prometheus knows.
+        if readings.usage != preflight.usage {
+            readings.usage = preflight.usage.clone();
+            preflight.find_hazards(spec, &replicas, &readings);
         }
         Ok(())
     }
@@ -340,55 +343,6 @@ impl PreflightRunner<'_> {
                 Ok((empty, vec![format!("cannot check whether the revision is denied: {error}")]))
             }
             Err(error) => Err(error),
-        }
-    }
-
-    /// Dry-runs the resize of one pod of each shape.
-    async fn dry_runs(
-        &self,
-        workload: &WorkloadView,
-        plan: &Plan,
-        pods: &[PodView],
-        depth: PreflightDepth,
-    ) -> Result<Vec<DryRunResult>, PreflightFailure> {
-        if !matches!(depth, PreflightDepth::Plan | PreflightDepth::Run) {
-            return Ok(Vec::new());
-        }
-        let resizes = plan.shapes().into_iter().take(MAX_SHAPES).filter_map(|shape| {
-            let first = &plan.pods[*shape.first()?];
-            let view = pods.iter().find(|pod| pod.uid == first.uid)?;
-            let eligible = first.eligibility.as_ref().ok()?;
-            Some((shape, Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
-        });
-        let namespace = &workload.reference.namespace;
-        let responses = join_all(resizes.map(|(shape, resize)| async move {
-            match self.dry_run(namespace, &resize).await {
-                ResizePatchResult::Forbidden { message } => {
-                    Err(PreflightFailure::Refused(PreflightError::ResizeForbidden(message)))
-                }
-                ResizePatchResult::Throttled { message, .. }
-                | ResizePatchResult::Retryable { message }
-                | ResizePatchResult::Lost { message } => {
-                    let operation = "dry-run the resize".to_owned();
-                    Err(PreflightFailure::RequestFailed(OperationError { operation, reason: message }))
-                }
-                response => Ok(DryRunResult { pod: resize.name, pods: shape, response }),
-            }
-        }));
-        responses.await.into_iter().collect()
-    }
-
-    /// Retries after a 429, which is safe because a dry run stores nothing.
-    async fn dry_run(&self, namespace: &str, resize: &Resize) -> ResizePatchResult {
-        let mut remaining = DRY_RUN_RETRY_BUDGET;
-        loop {
-            match self.cluster.resize(namespace, resize, WriteMode::DryRun).await.result {
-                ResizePatchResult::Throttled { wait, .. } if wait <= remaining => {
-                    remaining -= wait;
-                    tokio::time::sleep(wait).await;
-                }
-                response => return response,
-            }
         }
     }
 

@@ -1,25 +1,21 @@
 //! Preflight reads for heap settings and memory-backed volumes, for containers whose memory limit changes.
 
-use std::collections::BTreeSet;
-
-use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::PreflightRunner;
-use crate::cluster::resources::pod_config;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::plan::Plan;
-use crate::core::preflight::runtime::{
-    HeapCheck, OversizedVolumes, config_map_names, detect_heaps, oversized_volumes, pod_groups,
-};
+use crate::core::preflight::runtime::{HeapCheck, OversizedVolumes, certain_heap, oversized_volumes, pod_groups};
 use crate::core::record::journal::Record;
+use crate::engine::hazards::heaps::{MAX_GROUPS, Samples};
 
-/// The maximum number of concurrent requests.
-const CONCURRENCY: usize = 8;
-
-/// The maximum number of pod groups to read. Pods in a group have the same template, values and changes, so one pod
-/// represents them all.
-const MAX_GROUPS: usize = 32;
+pub(super) struct Runtimes {
+    pub heap_checks: Vec<HeapCheck>,
+    /// What a run records of them.
+    pub certain_heaps: BTreeMap<String, u64>,
+    pub oversized_volumes: BTreeSet<OversizedVolumes>,
+}
 
 impl PreflightRunner<'_> {
     /// Reads one pod of each group and the `ConfigMap`s that it references. A failed pod read becomes a warning.
@@ -30,8 +26,7 @@ impl PreflightRunner<'_> {
         pods: &[PodView],
         record: &Record,
         warnings: &mut Vec<String>,
-    ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
-        let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
+    ) -> Runtimes {
         let groups = pod_groups(plan, pods);
         if groups.len() > MAX_GROUPS {
             let total = groups.len();
@@ -39,21 +34,20 @@ impl PreflightRunner<'_> {
                 "heap settings and volumes were checked for only {MAX_GROUPS} of {total} distinct pod configurations"
             ));
         }
-        let pod_names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
-        let reads = iter(pod_names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
-        let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await;
-        let manifests = manifests.unwrap_or_else(|error| {
+
+        let samples = Samples::read(self.cluster, &workload.reference.namespace, groups).await;
+        let samples = samples.unwrap_or_else(|error| {
             warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
-            Vec::new()
+            Samples::default()
         });
-        let samples = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
-        let samples = samples.collect::<Vec<_>>();
-        let containers = samples.iter().flat_map(|(group, manifest)| group.containers(manifest));
-        let map_names = containers.flat_map(|(container, _)| config_map_names(container)).collect();
-        let maps = pod_config::config_maps(&self.connection.read, namespace, map_names).await;
-        let runs = record.summaries(self.clock.now());
-        let heaps = samples.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
-        let volumes = samples.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
-        (heaps.collect(), volumes.collect())
+
+        let heap_checks = samples.heaps(workload, &record.summaries(self.clock.now()));
+        let containers = samples.pods.iter().flat_map(|pod| pod.group.containers(&pod.manifest));
+        let names = containers.filter_map(|(container, _)| container["name"].as_str());
+        let mut certain_heaps = BTreeMap::new();
+        certain_heaps.extend(names.filter_map(|name| Some((name.to_owned(), certain_heap(&heap_checks, name)?))));
+
+        let volumes = samples.pods.iter().flat_map(|pod| oversized_volumes(&pod.group, &pod.manifest));
+        Runtimes { heap_checks, certain_heaps, oversized_volumes: volumes.collect() }
     }
 }

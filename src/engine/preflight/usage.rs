@@ -28,10 +28,6 @@ impl PreflightRunner<'_> {
             return Ok(CurrentUsage::default());
         }
 
-        let listing = self.cluster.usage(workload).await?;
-        let mut replicas = replicas.cloned().collect::<Vec<_>>();
-        listing
-            .apply_to(replicas.iter_mut().map(|pod| (workload.reference.namespace.as_str(), pod)), self.clock.now())?;
-        Ok(CurrentUsage::of(replicas.iter()))
+        self.hazard_reader().usage(workload, &replicas.collect::<Vec<_>>()).await
     }
 }

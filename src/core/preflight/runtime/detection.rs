@@ -6,6 +6,7 @@
 //! The default of .NET is assumed for `dotnet APP.dll`, for `dotnet run`, and for a setting of 100% or more.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -16,20 +17,22 @@ use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
 use super::{Heap, MaxHeap};
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
-use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::plan::Plan;
 use crate::core::record::journal::RunSummary;
+use crate::core::record::standing::lowered;
 
 /// Pods that appear to have started with the same settings. Only one pod's manifest is read for the group.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PodGroup<'a> {
     /// The pod that represents the group.
     pub pod: &'a PodView,
     /// The number of pods in the group.
     pub pods: usize,
-    eligible: &'a Eligible,
+    /// What the resize patches.
+    changes: Arc<ContainerResources>,
 }
 
 /// Groups the pods whose memory limits change.
@@ -39,14 +42,30 @@ pub(crate) fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGrou
     };
     let changing = plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && changes_memory_limit(eligible));
     let changing = changing.map(|(pod, eligible)| (&pod.uid, eligible)).collect::<BTreeMap<&PodUid, _>>();
-    let mut groups = BTreeMap::<_, PodGroup<'a>>::new();
+
+    group(pods.iter().filter_map(|pod| Some((pod, Arc::clone(&changing.get(&pod.uid)?.changes)))).collect())
+}
+
+/// Groups the pods on which `values` lower a memory limit.
+pub(crate) fn lowered_groups<'a>(values: &ContainerResources, pods: &[&'a PodView]) -> Vec<PodGroup<'a>> {
+    let mut changing = Vec::new();
     for pod in pods {
-        let Some(eligible) = changing.get(&pod.uid) else { continue };
+        let current = pod.desired_of(values.keys());
+        if lowered(values, [&current]).settings().any(|value| value.slot.key == ResourceKey::LimitsMemory) {
+            changing.push((*pod, Arc::new(values.settings().filter(|value| !current.has(value)).collect())));
+        }
+    }
+    group(changing)
+}
+
+fn group(changing: Vec<(&PodView, Arc<ContainerResources>)>) -> Vec<PodGroup<'_>> {
+    let mut groups = BTreeMap::new();
+    for (pod, changes) in changing {
         let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
-        let before = pod.desired_of(eligible.changes.keys());
+        let before = pod.desired_of(changes.keys());
         // The generation separates resized pods, whose containers may have started with another limit.
-        let key = (&*eligible.changes, before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
-        groups.entry(key).or_insert(PodGroup { pod, pods: 0, eligible }).pods += 1;
+        let key = (Arc::clone(&changes), before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
+        groups.entry(key).or_insert(PodGroup { pod, pods: 0, changes }).pods += 1;
     }
     groups.into_values().collect()
 }
@@ -55,7 +74,7 @@ impl PodGroup<'_> {
     /// The containers of the manifest whose memory limit changes, each with its new limit.
     pub(crate) fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
         containers_of(manifest).filter_map(|container| {
-            let limit = self.eligible.changes.get(text(&container["name"]))?.get(ResourceKey::LimitsMemory)?;
+            let limit = self.changes.get(text(&container["name"]))?.get(ResourceKey::LimitsMemory)?;
             Some((container, limit))
         })
     }
@@ -77,7 +96,8 @@ pub(crate) fn detect_heaps(
             .containers
             .get(name)
             .is_some_and(|view| view.restart_count > 0 && !matches!(view.state, ContainerState::Running { .. }));
-        let restarts = is_down || group.eligible.restarts.iter().any(|restarted| restarted == name);
+        let is_restarted = group.pod.containers.get(name).is_some_and(|view| view.restarts_for(&group.changes[name]));
+        let restarts = is_down || is_restarted;
         // A restarted runtime reads the new limit.
         let start_limit =
             if restarts { Some(new_limit) } else { limit_at_start(group.pod, manifest, container, workload, runs) };
@@ -85,6 +105,26 @@ pub(crate) fn detect_heaps(
         let (before, after) = (limit_of(container), new_limit);
         let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };
         checks.extend(heaps.into_iter().map(check));
+    }
+    checks
+}
+
+/// The heap settings of a pod template, as they would be after a start with these memory limits.
+pub(crate) fn heaps_at_next_start(template: &Value, maps: &ConfigMaps, limits: &ContainerResources) -> Vec<HeapCheck> {
+    let mut checks = Vec::new();
+    for container in containers_of(template) {
+        let name = text(&container["name"]);
+        let Some(after) = limits.get(name).and_then(|values| values.get(ResourceKey::LimitsMemory)) else { continue };
+
+        let heaps = container_heaps(container, maps, Some(after)).into_iter();
+        checks.extend(heaps.map(|heap| HeapCheck {
+            container: name.to_owned(),
+            pods: 0,
+            before: None,
+            after,
+            restarts: true,
+            heap,
+        }));
     }
     checks
 }

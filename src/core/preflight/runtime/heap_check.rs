@@ -11,11 +11,9 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::node_default::NODE_DEFAULT;
-use super::{Heap, MaxHeap};
+use super::{Heap, MaxHeap, UnknownSource};
 use crate::core::analysis::caveat::{Gap, GapReason, GapSubject, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
-use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::error::PreflightError;
 
 /// A runtime in a container whose memory limit changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -77,42 +75,49 @@ impl HeapCheck {
         self.heap.setting_label()
     }
 
+    pub(crate) fn is_lowered(&self) -> bool {
+        self.before.is_none_or(|before| self.after < before)
+    }
+
     /// Whether the limit decreases to below an explicit heap size. A container with settings for several runtimes only
     /// gets a warning, because it is unknown which of them it runs, and so does a setting that may not be in effect.
-    fn is_refused(&self, checks: &[Self]) -> bool {
+    pub(crate) fn is_refused(&self, checks: &[Self]) -> bool {
         let is_other_runtime = |other: &Self| {
             let is_known = other.heap.is_certain() && !matches!(other.heap.max, MaxHeap::Unknown(_));
             // A script that runs Node.js without options casts no doubt on another runtime's setting.
             let is_assumed = other.heap.setting == NODE_DEFAULT;
             is_known && !is_assumed && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
-        let is_lowered = self.before.is_none_or(|before| self.after < before);
         self.verdict() == HeapVerdict::TooSmall
-            && is_lowered
+            && self.is_lowered()
             && !self.heap.is_default()
             && self.heap.is_certain()
             && !checks.iter().any(is_other_runtime)
     }
 
-    fn warnings(&self) -> Vec<String> {
-        let (setting, limit) = (self.setting_label(), ResourceKey::LimitsMemory.display(self.after));
-        let unknown = |why: String| {
-            vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap_label())]
-        };
-        let is_lowered = self.before.is_none_or(|before| self.after < before);
-        match self.heap.max {
+    /// Set unless the heap is known to fit the limit with room to spare.
+    pub(crate) fn fit_warning(&self) -> Option<String> {
+        let setting = self.setting_label();
+        let why_unknown = match self.heap.max {
             // Most unreadable `envFrom` sources hold no heap settings, so only warn for a decrease.
-            MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && !is_lowered => Vec::new(),
-            MaxHeap::Unknown(source) => unknown(format!("{setting} {}", source.explanation())),
+            MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && !self.is_lowered() => return None,
+            MaxHeap::Unknown(source) => format!("{setting} {}", source.explanation()),
             MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
-                unknown(format!("options that cannot be resolved may override {setting}"))
+                format!("options that cannot be resolved may override {setting}")
             }
-            MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => {
-                let warnings =
-                    [self.headroom_warning(max_heap), self.unused_limit_warning(max_heap), self.shrink_warning()];
-                warnings.into_iter().flatten().collect()
-            }
-        }
+            MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => return self.headroom_warning(max_heap),
+        };
+
+        let limit = ResourceKey::LimitsMemory.display(self.after);
+        Some(format!("{why_unknown}: it is unknown whether {} fits limits.memory {limit}", self.heap_label()))
+    }
+
+    /// What the new limit does, or fails to do, to a heap of a known size.
+    fn effect_warnings(&self) -> Vec<String> {
+        let Some(max_heap) = self.heap.max.bytes().filter(|_| self.verdict() != HeapVerdict::Unknown) else {
+            return Vec::new();
+        };
+        [self.unused_limit_warning(max_heap), self.shrink_warning()].into_iter().flatten().collect()
     }
 
     fn headroom_warning(&self, max_heap: u64) -> Option<String> {
@@ -158,13 +163,15 @@ impl HeapCheck {
     }
 }
 
-/// Errors for limits that are lowered below an explicit heap size.
-pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
-    let refused = checks.iter().filter(|check| check.is_refused(checks));
-    let mut refused = refused.cloned().collect::<Vec<_>>();
-    refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
-    let error = |check| PreflightError::HeapExceedsLimit { workload: workload.clone(), check: Box::new(check) };
-    refused.into_iter().map(error).collect()
+/// The largest heap of the container that is known to be in effect, or zero. `None` if a ConfigMap may hide a larger one.
+pub(crate) fn certain_heap(checks: &[HeapCheck], container: &str) -> Option<u64> {
+    let heaps = checks.iter().filter(|check| check.container == container).map(|check| &check.heap);
+    if heaps.clone().any(|heap| heap.max == MaxHeap::Unknown(UnknownSource::ConfigMap)) {
+        return None;
+    }
+
+    let certain = heaps.filter(|heap| heap.is_certain() && !heap.is_default());
+    Some(certain.filter_map(|heap| heap.max.bytes()).max().unwrap_or(0))
 }
 
 /// One gap for each container whose heap shrinks only when it next starts.
@@ -179,9 +186,19 @@ pub(crate) fn heap_gaps(checks: &[HeapCheck]) -> impl Iterator<Item = Gap> {
 
 /// The distinct warnings.
 pub(crate) fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
+    distinct_warnings(checks, |_| true)
+}
+
+/// Like [`heap_warnings`], without the hazards of a lowered limit.
+pub(crate) fn heap_side_effects(checks: &[HeapCheck]) -> Vec<String> {
+    distinct_warnings(checks, |check| !check.is_lowered())
+}
+
+fn distinct_warnings(checks: &[HeapCheck], shows_fit: fn(&HeapCheck) -> bool) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     for check in checks.iter().filter(|check| !check.is_refused(checks)) {
-        warnings.extend(check.warnings().iter().map(|text| format!("container {}: {text}", check.container)));
+        let texts = check.fit_warning().filter(|_| shows_fit(check)).into_iter().chain(check.effect_warnings());
+        warnings.extend(texts.map(|text| format!("container {}: {text}", check.container)));
     }
     warnings.into_iter().collect()
 }

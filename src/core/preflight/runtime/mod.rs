@@ -17,8 +17,13 @@ use std::fmt;
 
 use serde::Serialize;
 
-pub(crate) use self::detection::{configured_heaps, detect_heaps, pod_groups};
-pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_gaps, heap_warnings, safe_limit};
+pub(crate) use self::detection::{
+    PodGroup, configured_heaps, detect_heaps, heaps_at_next_start, lowered_groups, pod_groups,
+};
+pub use self::heap_check::HeapCheck;
+pub(crate) use self::heap_check::{
+    certain_heap, format_safe_limit, heap_gaps, heap_side_effects, heap_warnings, safe_limit,
+};
 pub(crate) use environment::{ConfigMaps, config_map_names, containers_of};
 pub(crate) use postgres::{postgres_cluster_heap, postgres_cluster_of};
 pub(crate) use volumes::{OversizedVolumes, memory_volume_sizes, oversized_volumes};

@@ -4,7 +4,8 @@ use insta::assert_snapshot;
 use serde_json::json;
 
 use super::*;
-use crate::core::preflight::runtime::{heap_errors, heap_warnings};
+use crate::core::preflight::hazards::Readings;
+use crate::core::preflight::runtime::heap_warnings;
 use crate::core::testing::{self, containers};
 
 /// Whether the resize restarts the container.
@@ -19,7 +20,7 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
         WorkloadView { template_hash: pod.template_hash.as_deref().map(str::to_owned), ..testing::workload(template) };
     let spec = testing::run_spec(&workload.reference, &containers(&[("app", target)]));
     let pods = [pod];
-    let preflight = testing::preflight_report(workload, &pods, &spec);
+    let mut preflight = testing::preflight_report(workload, &pods, &spec);
     let resize = resized_at.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
     let manifest = json!({
         "metadata": {"managedFields": [{"manager": "kubelet", "subresource": "status", "time": "2026-12-01T23:00:00Z"}, resize]},
@@ -37,8 +38,9 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
         .iter()
         .flat_map(|group| detect_heaps(group, &manifest, &ConfigMaps::new(), &preflight.workload, &[]))
         .collect::<Vec<_>>();
-    let errors = heap_errors(&heaps, &preflight.workload.reference).into_iter();
-    let errors = errors.map(|error| format!("refused: {error}"));
+    let readings = Readings { heaps: heaps.clone(), ..Readings::default() };
+    preflight.find_hazards(&spec, &[&pods[0]], &readings);
+    let errors = preflight.hazard_errors(&spec).into_iter().map(|error| format!("refused: {error}"));
     errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 
@@ -54,7 +56,7 @@ fn a_setting_that_may_not_apply_is_a_warning(#[case] variables: Value, #[case] e
     let check =
         |heap| HeapCheck { container: "app".into(), pods: 1, before: None, after: 768 << 20, restarts: false, heap };
     let checks = heaps.into_iter().map(check).collect::<Vec<_>>();
-    assert_eq!(heap_errors(&checks, &testing::workload("").reference).len(), errors);
+    assert_eq!(checks.iter().filter(|check| check.is_refused(&checks)).count(), errors);
     assert!(heap_warnings(&checks).concat().contains(want), "{checks:?}");
 }
 

@@ -1,0 +1,228 @@
+//! A hazard: its value, its evidence and its remedy, and how they are worded.
+
+use std::fmt;
+
+use super::{Objection, Response, Write, WritePath};
+use crate::core::base::name_list::name_list;
+use crate::core::model::pod::{PodView, QosClass};
+use crate::core::model::recommendation::revision::Revision;
+use crate::core::model::resources::{ResourceKey, Setting, Slot, format_values};
+use crate::core::model::suggestion::{Hint, command, hint};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::runtime::{HeapCheck, format_safe_limit};
+use crate::core::record::journal::{Denial, KeptValue};
+
+const MAX_NAMES: usize = 3;
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Hazard {
+    /// The value to be written.
+    pub value: Setting,
+    pub evidence: Evidence,
+    /// The same write raises another value.
+    pub is_beside_increase: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub enum Evidence {
+    /// A heap does not fit the memory limit, barely fits it, or is unknown.
+    Heap {
+        check: Box<HeapCheck>,
+        /// It exceeds the limit, and is known to be in effect.
+        is_certain: bool,
+        /// It was smaller when a run last changed the limit to or from this amount.
+        has_grown: bool,
+        /// A running pod gets the limit.
+        is_in_place: bool,
+    },
+    /// The status of these pods has an OOM kill at this memory limit, which is not below the new one.
+    Killed {
+        pods: Vec<Box<str>>,
+        limit: u64,
+        /// It came after the confirmation, and at a higher limit than the new one.
+        is_new: bool,
+    },
+    /// A denied run had an OOM kill at this memory limit, which is not below the new one.
+    KilledInRun {
+        run: u32,
+        limit: u64,
+    },
+    /// A denied run had this value.
+    Failed {
+        revision: Revision,
+        denial: Box<Denial>,
+        /// The failure points at the value.
+        is_blamed: bool,
+    },
+    /// The template has `amount` in place of `before`. `None` is an absent value.
+    RaisedInTemplate {
+        before: Option<u64>,
+        amount: Option<u64>,
+        is_since_confirmation: bool,
+    },
+    /// A resize has given these pods up to this amount.
+    RaisedOnPods {
+        pods: Vec<Box<str>>,
+        amount: u64,
+        is_since_confirmation: bool,
+    },
+    NotAdmitted(Objection),
+    Usage(String),
+    BelowMinimum(String),
+    NotChecked(String),
+}
+
+/// The same for two findings of one hazard, although their figures may differ.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct HazardId {
+    slot: Slot,
+    kind: std::mem::Discriminant<Evidence>,
+}
+
+impl Hazard {
+    pub(crate) fn id(&self) -> HazardId {
+        HazardId { slot: self.value.slot.clone(), kind: std::mem::discriminant(&self.evidence) }
+    }
+
+    pub(crate) fn is_usage_above(&self, value: &Setting) -> bool {
+        self.value == *value && matches!(self.evidence, Evidence::Usage(_))
+    }
+
+    /// What removes a hazard that can stop a write.
+    pub(crate) fn remedy(&self, workload: &WorkloadRef) -> Option<Hint> {
+        if let Evidence::Failed { revision, .. } = &self.evidence {
+            return Some(hint!["to try it again: ", command("allow", workload).operand(revision)]);
+        }
+        self.remedy_by_hand().map(Hint::from)
+    }
+
+    fn remedy_by_hand(&self) -> Option<String> {
+        match &self.evidence {
+            Evidence::Heap { check, .. } => {
+                let limit = format_safe_limit(check.heap.max.bytes()?);
+                Some(format!(
+                    "set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"
+                ))
+            }
+            Evidence::NotAdmitted(_) => {
+                Some("choose values that admission accepts, or change its rule first".to_owned())
+            }
+            Evidence::RaisedInTemplate { .. } => {
+                Some("the run goes on only if you confirm that at the prompt of `resume` for this workload".to_owned())
+            }
+            Evidence::Killed { .. }
+            | Evidence::KilledInRun { .. }
+            | Evidence::Failed { .. }
+            | Evidence::RaisedOnPods { .. }
+            | Evidence::Usage(_)
+            | Evidence::BelowMinimum(_)
+            | Evidence::NotChecked(_) => None,
+        }
+    }
+
+    /// For a message that has no hints.
+    pub(crate) fn with_remedy(&self) -> String {
+        self.remedy_by_hand().map_or_else(|| self.to_string(), |remedy| format!("{self}; {remedy}"))
+    }
+
+    /// The hazard, and what the path does about it.
+    pub(crate) fn warning(&self, path: WritePath) -> String {
+        match self.response(path) {
+            Response::Warn | Response::Refuse => self.to_string(),
+            Response::Stop => self.with_remedy(),
+            Response::LeavePod => format!("{self}; the run leaves such a pod alone"),
+            Response::RollBack => format!("{self}; the run will be rolled back"),
+            Response::KeepValue => format!("{self}; the higher amount stays"),
+        }
+    }
+}
+
+/// The distinct warnings, in order.
+pub(crate) fn warnings<'a>(hazards: impl IntoIterator<Item = &'a Hazard>, path: WritePath) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for warning in hazards.into_iter().map(|hazard| hazard.warning(path)) {
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+    warnings
+}
+
+/// The values that an undo must not lower. A request and its limit stay together if a resize could not separate them.
+pub(crate) fn kept_values(hazards: &[Hazard], path: WritePath, write: &Write, pods: &[&PodView]) -> Vec<KeptValue> {
+    let is_guaranteed = pods.iter().any(|pod| pod.qos == QosClass::Guaranteed);
+    let mut kept = Vec::<KeptValue>::new();
+    for hazard in hazards.iter().filter(|hazard| hazard.response(path) == Response::KeepValue) {
+        let slot = &hazard.value.slot;
+        let partner = Slot { container: slot.container.clone(), key: partner_of(slot.key) };
+        let exceeds_limit = !slot.key.is_limit() && write.replaced.amount(slot) > write.lowered.amount(&partner);
+        let keeps_partner = write.lowered.amount(&partner).is_some() && (is_guaranteed || exceeds_limit);
+
+        for slot in [Some(slot.clone()), keeps_partner.then_some(partner)].into_iter().flatten() {
+            if kept.iter().all(|known| known.slot != slot) {
+                kept.push(KeptValue { slot, reason: hazard.with_remedy() });
+            }
+        }
+    }
+    kept
+}
+
+const fn partner_of(key: ResourceKey) -> ResourceKey {
+    match key {
+        ResourceKey::RequestsCpu => ResourceKey::LimitsCpu,
+        ResourceKey::RequestsMemory => ResourceKey::LimitsMemory,
+        ResourceKey::LimitsCpu => ResourceKey::RequestsCpu,
+        ResourceKey::LimitsMemory => ResourceKey::RequestsMemory,
+    }
+}
+
+impl fmt::Display for Hazard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Slot { container, key } = &self.value.slot;
+        let new = key.display(self.value.amount);
+        match &self.evidence {
+            Evidence::Heap { check, .. } => {
+                write!(f, "container {container}: {}", check.fit_warning().unwrap_or_default())
+            }
+            Evidence::Killed { pods, limit, .. } => {
+                let (new, killed) = key.display_pair(self.value.amount, *limit);
+                let pods = name_list(pods, MAX_NAMES);
+                write!(
+                    f,
+                    "container {container} was OOM-killed at {key} {killed} in {pods}; {new} is likely to fail too"
+                )
+            }
+            Evidence::KilledInRun { run, limit } => {
+                let (new, killed) = key.display_pair(self.value.amount, *limit);
+                write!(
+                    f,
+                    "container {container} was OOM-killed at {key} {killed} in run {run}, whose revision is denied; \
+                     {new} is likely to fail too"
+                )
+            }
+            Evidence::Failed { denial, .. } => {
+                write!(f, "run {} has denied {}: {}", denial.run, format_values(&denial.target), denial.cause)
+            }
+            Evidence::RaisedInTemplate { before, amount, .. } => {
+                let [before, amount] =
+                    [before, amount].map(|one| one.map_or_else(|| "none".to_owned(), |one| key.display(one)));
+                write!(
+                    f,
+                    "someone has raised {key} of container {container} in the template from {before} to {amount}, \
+                     which would go down to {new}"
+                )
+            }
+            Evidence::RaisedOnPods { pods, amount, .. } => {
+                let (pods, amount) = (name_list(pods, MAX_NAMES), key.display(*amount));
+                write!(
+                    f,
+                    "another client has raised {key} of container {container} to {amount} in {pods}, above the new {new}"
+                )
+            }
+            Evidence::NotAdmitted(Objection { values, objection }) => {
+                write!(f, "with {}, {objection}", format_values(values))
+            }
+            Evidence::Usage(text) | Evidence::BelowMinimum(text) | Evidence::NotChecked(text) => f.write_str(text),
+        }
+    }
+}

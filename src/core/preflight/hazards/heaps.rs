@@ -1,0 +1,38 @@
+//! The heaps that a lowered memory limit may not hold, and whether they have grown since a run had that limit.
+
+use super::{Evidence, Facts, Write};
+use crate::core::model::resources::Setting;
+use crate::core::preflight::runtime::{HeapCheck, MaxHeap, UnknownSource};
+use crate::core::record::journal::RunSummary;
+
+pub(super) fn find(limit: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evidence> {
+    let all = &facts.readings.heaps;
+    let recorded = recorded_heap(limit, facts.runs);
+    let is_in_place = write.lowered_in_place.has(limit);
+
+    let mut checks = all.iter().filter(|check| check.container == limit.slot.container).collect::<Vec<_>>();
+    checks.retain(|check| {
+        check.is_lowered() && check.fit_warning().is_some() && (is_in_place || !is_only_a_secret(check))
+    });
+    checks.dedup_by(|a, b| a.heap == b.heap);
+
+    let evidence = checks.into_iter().map(|check| Evidence::Heap {
+        check: Box::new(check.clone()),
+        is_certain: check.is_refused(all),
+        has_grown: recorded.is_some_and(|then| Some(then) < check.heap.max.bytes()),
+        is_in_place,
+    });
+    evidence.collect()
+}
+
+/// Most Secrets hold no heap setting. The resize of the pods says that it cannot tell.
+fn is_only_a_secret(check: &HeapCheck) -> bool {
+    check.heap.runtime.is_none() && check.heap.max == MaxHeap::Unknown(UnknownSource::Secret)
+}
+
+/// The heap when a run last changed the limit to or from this amount.
+fn recorded_heap(limit: &Setting, runs: &[RunSummary]) -> Option<u64> {
+    let with_limit =
+        runs.iter().filter(|run| run.started.target.has(limit) || run.values_before().any(|before| before.has(limit)));
+    with_limit.rev().find_map(|run| run.started.confirmed.as_ref()?.heaps.get(&limit.slot.container).copied())
+}

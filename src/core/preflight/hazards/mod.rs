@@ -1,0 +1,142 @@
+//! What makes a decrease dangerous, whichever command makes it.
+//!
+//! [`hazards`] takes a [`Write`] and today's [`Facts`], and does not know the command. [`Hazard::response`] is the table
+//! that says what each path does about a hazard.
+//!
+//! For example, a memory limit goes from 900Mi to 400Mi, and `-Xmx` has grown from 200m to 600m since a run had that
+//! limit. That is one hazard. `adopt` refuses it, `rollback` keeps the higher limit, and `commit` warns.
+
+mod failures;
+mod hazard;
+mod heaps;
+mod kills;
+mod raises;
+mod response;
+mod write;
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+
+pub(crate) use self::failures::highest_killed_limit;
+pub use self::hazard::{Evidence, Hazard};
+pub(crate) use self::hazard::{HazardId, kept_values, warnings};
+pub(crate) use self::kills::has_kill;
+pub(crate) use self::raises::{Seen, confirm};
+pub(crate) use self::response::{Response, WritePath};
+pub use self::write::Write;
+use super::next_pod::AdmissionObjection;
+use super::recommender::with_injected;
+use super::runtime::HeapCheck;
+use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::CurrentUsage;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
+use crate::core::model::team_settings::TeamAnnotations;
+use crate::core::model::workload::WorkloadView;
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::journal::{Denial, RunSummary};
+
+/// What is known about a workload today.
+#[derive(Clone, Copy)]
+pub(crate) struct Facts<'a> {
+    pub workload: &'a WorkloadView,
+    /// Its replicas.
+    pub pods: &'a [&'a PodView],
+    /// Oldest first.
+    pub runs: &'a [RunSummary],
+    /// By revision.
+    pub denied: &'a BTreeMap<String, Denial>,
+    /// `None` if the user is looking at today's amounts.
+    pub seen: Option<&'a Seen>,
+    /// The crashes that the health recheck names anyway.
+    pub rechecked: &'a [UnhealthyPod],
+    pub readings: &'a Readings,
+    pub now: Timestamp,
+}
+
+/// The facts that take requests of their own. Those that were not wanted are empty.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Readings {
+    pub heaps: Vec<HeapCheck>,
+    pub usage: CurrentUsage,
+    /// Those of the workload and of its namespace.
+    pub annotations: Option<TeamAnnotations>,
+    pub objections: Vec<Objection>,
+    /// A sentence for each fact that could not be read.
+    pub not_checked: Vec<String>,
+}
+
+/// What admission says against a template with these values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Objection {
+    pub values: ContainerResources,
+    pub objection: AdmissionObjection,
+}
+
+/// Which of the [`Readings`] to take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent reads")]
+pub struct Wanted {
+    pub heaps: bool,
+    pub usage: bool,
+    pub annotations: bool,
+    pub admission: bool,
+}
+
+impl Wanted {
+    pub(crate) const NOTHING: Self = Self { heaps: false, usage: false, annotations: false, admission: false };
+    pub(crate) const HEAPS: Self = Self { heaps: true, ..Self::NOTHING };
+    /// For a step of a run, whose start has asked for the others.
+    pub(crate) const STEP: Self = Self { usage: true, ..Self::HEAPS };
+    pub(crate) const ALL: Self = Self { heaps: true, usage: true, annotations: true, admission: true };
+}
+
+/// The hazards of a write, with those of a memory limit last.
+pub(crate) fn hazards(write: &Write, facts: &Facts<'_>) -> Vec<Hazard> {
+    let mut values = write.values.settings().collect::<Vec<_>>();
+    values.sort_by_key(|value| (value.slot.key.is_limit(), !value.slot.key.is_cpu()));
+    let mut not_checked = facts.readings.not_checked.clone();
+
+    let mut found = Vec::new();
+    for value in values {
+        let mut evidence = raises::find(&value, facts);
+        if write.lowered.has(&value) {
+            evidence.extend(not_checked.drain(..).map(Evidence::NotChecked));
+            evidence.extend(against_decrease(&value, write, facts));
+        }
+        let is_beside_increase = write.has_increase;
+        found.extend(evidence.into_iter().map(|evidence| Hazard {
+            value: value.clone(),
+            evidence,
+            is_beside_increase,
+        }));
+    }
+    found
+}
+
+fn against_decrease(value: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evidence> {
+    let Readings { usage, annotations, objections, .. } = facts.readings;
+    let mut evidence = failures::find(value, write, facts);
+
+    if value.slot.key == ResourceKey::LimitsMemory {
+        let is_kill_named = evidence.iter().any(|known| failures::is_kill(known, value));
+        let kill = kills::find(value, facts)
+            .filter(|kill| !is_kill_named || matches!(kill, Evidence::Killed { is_new: true, .. }));
+        evidence.extend(kill);
+        evidence.extend(heaps::find(value, write, facts));
+    }
+
+    if let Some(annotations) = annotations {
+        let containers = with_injected(&facts.workload.template, facts.pods.iter().copied());
+        let alone = [value.clone()].into_iter().collect();
+        evidence.extend(annotations.pin_violations(&containers, &alone).into_iter().map(Evidence::BelowMinimum));
+    }
+
+    let objections = objections.iter().filter(|objection| objection.values.has(value));
+    evidence.extend(objections.cloned().map(Evidence::NotAdmitted));
+    evidence.extend(usage.excess(value).map(Evidence::Usage));
+    evidence
+}
+
+#[cfg(test)]
+mod tests;

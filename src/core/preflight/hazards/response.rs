@@ -1,0 +1,74 @@
+//! The table that says what each path does about a hazard. docs/reference/runs.md has it for users.
+
+use super::{Evidence, Hazard};
+use crate::core::preflight::next_pod::AdmissionObjection;
+
+/// How a write comes about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WritePath {
+    /// `plan`, and a `rollout` that starts a run.
+    Start,
+    /// A confirmed run: its steps, and `resume`.
+    Continue,
+    /// `adopt` and `--persist`.
+    Keep,
+    /// `rollback`, and the `adopt` that writes its values to the template.
+    Undo { returns_to_run: bool },
+    /// An `adopt` whose manifest finishes an undo, so that it cannot leave a value out.
+    DeployUndo { returns_to_run: bool },
+    /// `commit`, `inject`, `export` and `evict`. The first three change no pod, and a drain must finish.
+    Output,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Response {
+    Warn,
+    Refuse,
+    /// The run stays open, and denies nothing.
+    Stop,
+    /// The run resizes the other pods.
+    LeavePod,
+    /// It denies nothing.
+    RollBack,
+    /// The other values are written.
+    KeepValue,
+}
+
+impl Hazard {
+    pub(crate) fn response(&self, path: WritePath) -> Response {
+        use Evidence as E;
+        use WritePath as P;
+
+        match (path, &self.evidence) {
+            (P::Start, E::Heap { is_certain: true, is_in_place: true, .. })
+            | (P::Start | P::Keep, E::Heap { is_certain: true, has_grown: true, .. })
+            | (P::Undo { returns_to_run: true } | P::DeployUndo { returns_to_run: true }, E::Failed { .. }) => {
+                Response::Refuse
+            }
+            // The increase may be what the value lacked.
+            (P::Start, E::Failed { is_blamed: true, .. }) if !self.is_beside_increase => Response::Refuse,
+            (P::Continue | P::Keep, E::RaisedInTemplate { is_since_confirmation: true, .. }) => Response::Stop,
+            (P::Continue, E::RaisedOnPods { is_since_confirmation: true, .. }) => Response::LeavePod,
+            (P::Continue, E::Heap { is_certain: true, has_grown: true, .. } | E::Killed { is_new: true, .. }) => {
+                Response::RollBack
+            }
+            (P::Undo { .. }, _) if self.breaks_new_pods() => Response::KeepValue,
+            // The increase may end an incident.
+            (P::DeployUndo { .. }, _) if self.breaks_new_pods() && !self.is_beside_increase => Response::Refuse,
+            _ => Response::Warn,
+        }
+    }
+
+    /// A heap that follows the limit shrinks at the next start.
+    fn breaks_new_pods(&self) -> bool {
+        let has_grown_heap = matches!(
+            &self.evidence,
+            Evidence::Heap { check, is_certain: true, has_grown: true, .. } if !check.heap.follows_limit()
+        );
+        let is_rejected = matches!(
+            &self.evidence,
+            Evidence::NotAdmitted(answer) if matches!(answer.objection, AdmissionObjection::Rejected { .. })
+        );
+        has_grown_heap || is_rejected
+    }
+}

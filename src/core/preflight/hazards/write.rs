@@ -1,0 +1,54 @@
+//! The values that a command is about to write, and the direction of each.
+
+use std::collections::BTreeSet;
+
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, restrict_to_keys};
+use crate::core::record::journal::{PodDisposition, Run};
+use crate::core::record::standing::{lowered, raised};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Write {
+    pub values: ContainerResources,
+    /// Those that go down on any pod, in the template or in git.
+    pub lowered: ContainerResources,
+    /// Those that go down on a running pod.
+    pub lowered_in_place: ContainerResources,
+    /// The highest amounts that the lowered values replace.
+    pub replaced: ContainerResources,
+    /// A value goes up on the pods or, if none goes down there, anywhere else.
+    pub has_increase: bool,
+}
+
+impl Write {
+    /// `resized` are the pods that get the values in place. `others` have whatever else the values replace.
+    pub(crate) fn new<'a>(
+        values: &ContainerResources,
+        resized: impl IntoIterator<Item = &'a PodView>,
+        others: &[ContainerResources],
+    ) -> Self {
+        let mut on_pods = BTreeSet::new();
+        on_pods.extend(resized.into_iter().map(|pod| pod.desired_of(values.keys())));
+
+        let lowered_in_place = lowered(values, &on_pods);
+        let lowered = lowered(values, on_pods.iter().chain(others));
+        let replaced = restrict_to_keys(&ContainerResources::highest(on_pods.iter().chain(others)), &lowered);
+        let raises_others = lowered_in_place.is_empty() && !raised(values, others).is_empty();
+        let has_increase = raises_others || !raised(values, &on_pods).is_empty();
+        Self { values: values.clone(), lowered, lowered_in_place, replaced, has_increase }
+    }
+
+    /// The steps of a recorded run, including those that are done.
+    pub(crate) fn of_steps(run: &Run, replicas: &[&PodView]) -> Self {
+        let is_left_alone = |pod: &PodView| {
+            run.raised_by_hand(pod).is_some()
+                || run.pods.get(&pod.uid).is_some_and(|pod| pod.disposition == PodDisposition::Foreign)
+        };
+        let resized = replicas.iter().copied().filter(|pod| !is_left_alone(pod));
+        Self::new(&run.started.target, resized, &run.distinct_baselines())
+    }
+
+    pub(crate) fn lowered_memory_limits(&self) -> ContainerResources {
+        self.lowered.settings().filter(|value| value.slot.key == ResourceKey::LimitsMemory).collect()
+    }
+}

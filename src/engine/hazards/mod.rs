@@ -1,0 +1,117 @@
+//! Reads the facts from which `core::preflight::hazards` judges a decrease.
+//!
+//! A write that lowers nothing sends no request. The reads run side by side, and one that takes over two seconds is
+//! reported as not checked.
+
+mod admission;
+pub(super) mod heaps;
+
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+
+use crate::clock::Clock;
+use crate::cluster::KubeCluster;
+use crate::core::model::pod::PodView;
+use crate::core::model::pod::current_usage::{CurrentUsage, NoUsage};
+use crate::core::model::team_settings::TeamAnnotations;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::hazards::{Facts, Hazard, Readings, Seen, Wanted, Write, hazards};
+use crate::core::record::evidence::recheck::UnhealthyPod;
+use crate::core::record::journal::{Record, RunSummary};
+
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const NO_ANSWER: &str = "no answer within 2s";
+
+#[derive(Clone, Copy)]
+pub(crate) struct HazardReader<'a> {
+    pub cluster: &'a KubeCluster,
+    pub clock: &'a dyn Clock,
+}
+
+/// The workload of a write, as a command has read it.
+pub(crate) struct Subject<'a> {
+    pub workload: &'a WorkloadView,
+    /// They may include pods of other workloads.
+    pub pods: &'a [PodView],
+    pub record: &'a Record,
+    /// See [`Facts`].
+    pub seen: Option<Seen>,
+    pub rechecked: &'a [UnhealthyPod],
+}
+
+impl<'a> Subject<'a> {
+    pub(crate) const fn new(workload: &'a WorkloadView, pods: &'a [PodView], record: &'a Record) -> Self {
+        Self { workload, pods, record, seen: None, rechecked: &[] }
+    }
+
+    pub(crate) fn replicas(&self) -> Vec<&'a PodView> {
+        self.pods.iter().filter(|pod| self.workload.has_replica(pod)).collect()
+    }
+}
+
+impl HazardReader<'_> {
+    pub(crate) async fn find(&self, subject: &Subject<'_>, write: &Write, wanted: Wanted) -> Vec<Hazard> {
+        let Subject { workload, record, rechecked, .. } = *subject;
+        let pods = &subject.replicas();
+        let runs = &record.summaries(self.clock.now());
+        let readings = &Box::pin(self.read(workload, pods, runs, write, wanted)).await;
+
+        let denied = &record.compacted.denied;
+        let seen = subject.seen.as_ref();
+        hazards(write, &Facts { workload, pods, runs, denied, seen, rechecked, readings, now: self.clock.now() })
+    }
+
+    pub(super) async fn read(
+        &self,
+        workload: &WorkloadView,
+        replicas: &[&PodView],
+        runs: &[RunSummary],
+        write: &Write,
+        wanted: Wanted,
+    ) -> Readings {
+        if write.lowered.is_empty() {
+            return Readings::default();
+        }
+
+        let (heaps, usage, annotations, admission) = tokio::join!(
+            OptionFuture::from(wanted.heaps.then(|| heaps::read(self.cluster, workload, replicas, runs, write))),
+            OptionFuture::from(wanted.usage.then(|| self.usage(workload, replicas))),
+            OptionFuture::from(wanted.annotations.then(|| self.annotations(workload))),
+            OptionFuture::from(wanted.admission.then(|| admission::objections(self.cluster, workload, write)))
+        );
+
+        // A cluster without usage is no news, and the start of a run says so.
+        let usage = usage
+            .filter(|usage| !matches!(usage, Err(NoUsage::NotInstalled | NoUsage::Forbidden | NoUsage::NoSamples)));
+        let mut not_checked = Vec::new();
+        Readings {
+            heaps: or_unchecked(heaps, &mut not_checked),
+            usage: or_unchecked(usage.map(|usage| usage.map_err(|reason| reason.to_string())), &mut not_checked),
+            annotations: or_unchecked(annotations.map(|read| read.map(Some)), &mut not_checked),
+            objections: or_unchecked(admission, &mut not_checked),
+            not_checked,
+        }
+    }
+
+    pub(super) async fn usage(&self, workload: &WorkloadView, replicas: &[&PodView]) -> Result<CurrentUsage, NoUsage> {
+        let listing =
+            tokio::time::timeout(READ_TIMEOUT, self.cluster.usage(workload)).await.map_err(|_| NoUsage::Silent)??;
+        let namespace = workload.reference.namespace.as_str();
+        let mut replicas = replicas.iter().copied().cloned().collect::<Vec<_>>();
+        listing.apply_to(replicas.iter_mut().map(|pod| (namespace, pod)), self.clock.now())?;
+        Ok(CurrentUsage::of(replicas.iter()))
+    }
+
+    /// As at the start of a run, a namespace that the user may not read has none.
+    async fn annotations(&self, workload: &WorkloadView) -> Result<TeamAnnotations, String> {
+        let read = self.cluster.namespace_annotations(&workload.reference.namespace);
+        let of_namespace = tokio::time::timeout(READ_TIMEOUT, read).await;
+        let of_namespace = of_namespace.map_err(|_| format!("kapr.dev/min is not checked: {NO_ANSWER}"))?;
+        Ok(workload.annotations.clone().or(&of_namespace.unwrap_or_default()))
+    }
+}
+
+fn or_unchecked<T: Default>(reading: Option<Result<T, String>>, not_checked: &mut Vec<String>) -> T {
+    reading.and_then(|result| result.map_err(|reason| not_checked.push(reason)).ok()).unwrap_or_default()
+}
