@@ -329,6 +329,8 @@ async fn adopt(
         workload: adoptable.workload,
         read_at: None,
         cached_record: None,
+        hazards: Vec::new(),
+        is_confirmed_at_prompt: false,
         intent: RunIntent::Adopt {
             options,
             confirmed: Box::new(adoptable.validated),

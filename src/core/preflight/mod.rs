@@ -391,7 +391,6 @@ impl PreflightReport {
             limits_fit_usage: self.limits_fit_usage(spec),
             confirmed: Some(self.confirmed.clone()),
             kept: Vec::new(),
-
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

@@ -5,6 +5,7 @@ use crate::core::analysis::evaluator::QuerySet;
 use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView, Target};
 use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::preflight::hazards::{Wanted, Write};
 use crate::core::record::journal::Entry;
 use crate::core::record::persist::PersistRequest;
 use crate::core::record::startup::trial;
@@ -18,6 +19,8 @@ pub enum Effect {
     Resize(Resize),
     /// Read the current `disruptionsAllowed` of the `PodDisruptionBudget`s.
     ReadBudgets,
+    /// Read the facts by which a decrease is judged. There is always an answer, at the latest after a few seconds.
+    ReadHazards(Box<HazardQuery>),
     /// Evict the pod, honoring its responders and PDBs. Completion is observed through the pod watch.
     Evict(Target),
     /// Run these Prometheus queries; the results return as one batch.
@@ -30,6 +33,14 @@ pub enum Effect {
     StopAwaitingDeploy,
     /// Create, read or delete a pod of the startup check.
     Startup(Box<trial::Request>),
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct HazardQuery {
+    pub write: Write,
+    pub wanted: Wanted,
+    /// The cached template may be ten seconds old, or as old as the prompt.
+    pub rereads_workload: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]

@@ -15,6 +15,7 @@ use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
+use crate::core::preflight::hazards::Readings;
 use crate::core::record::persist::PersistOutcome;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::trial;
@@ -44,6 +45,8 @@ pub struct Observation<'a> {
     pub is_deploy_blocked: bool,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
+    /// The answer to a `HazardQuery`.
+    pub readings: Option<Readings>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
     pub outage: Option<(Timestamp, String)>,
     pub budget: DisruptionBudget,
@@ -70,6 +73,7 @@ impl<'a> Observation<'a> {
             adoption: None,
             is_deploy_blocked: false,
             startup: None,
+            readings: None,
             outage: None,
             budget: DisruptionBudget::Unlimited,
             preempted: Vec::new(),

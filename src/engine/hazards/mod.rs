@@ -5,11 +5,13 @@
 
 mod admission;
 pub(super) mod heaps;
+mod recorded_run;
 
 use std::time::Duration;
 
 use futures::future::OptionFuture;
 
+pub(crate) use self::recorded_run::Findings;
 use crate::clock::Clock;
 use crate::cluster::KubeCluster;
 use crate::core::model::pod::PodView;

@@ -10,6 +10,8 @@ use crate::cluster::KubeCluster;
 use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::hazards::{Hazard, Response, WritePath};
+use crate::core::record::journal::Entry;
 use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::intent::RunIntent;
 use crate::engine::Shutdown;
@@ -53,6 +55,19 @@ pub struct RunRequest {
     pub intent: RunIntent,
     /// The revision of the run, which a request to take over names.
     pub revision: Revision,
+    /// Those that the preflight has named.
+    pub hazards: Vec<Hazard>,
+    /// A person has confirmed this workload at a prompt of its own, which has named those hazards.
+    pub is_confirmed_at_prompt: bool,
+}
+
+impl RunRequest {
+    /// The entry by which a run goes on after someone has raised a value in its template.
+    pub(super) fn reconfirmation(&self) -> Option<Entry> {
+        let was_stopped = self.hazards.iter().any(|hazard| hazard.response(WritePath::Continue) == Response::Stop);
+        (was_stopped && self.is_confirmed_at_prompt)
+            .then(|| Entry::Reconfirmed { template: self.workload.template.clone() })
+    }
 }
 
 /// Evicts pods in the background. Completion is observed through the pod watch.

@@ -173,7 +173,7 @@ impl<'a> Fleet<'a> {
                     overlaps.start(member);
                 }
                 running.push(async move {
-                    let confirmed = surveyed.is_pending().then_some(&surveyed.member.checks);
+                    let confirmed = surveyed.is_pending().then_some(&surveyed.member);
                     let result = match blocker {
                         Some(outcome) => Ok(outcome),
                         None if is_sequence => Box::pin(surveyed.target.execute_with_approvals(None, confirmed)).await,
@@ -332,7 +332,7 @@ async fn execute_member(
             return Ok(WorkloadOutcome::new(Outcome::NotTried, reason));
         };
         match preflight {
-            Ok(Preflight::Ready(prepared)) => break prepared.into_planned(&member.checks)?,
+            Ok(Preflight::Ready(prepared)) => break prepared.into_planned(Some(member))?,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::LeftOut(reason)) => return Ok(WorkloadOutcome::new(Outcome::NothingToDo, reason)),
             Ok(Preflight::Unhealthy(problem)) => return Ok(unhealthy(&problem)),

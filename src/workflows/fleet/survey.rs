@@ -227,16 +227,20 @@ async fn survey_control(
     let is_unvalidated = record.run.as_ref().and_then(Run::outcome).is_some_and(|outcome| !outcome.is_validated());
     member.doubt = is_unvalidated.then_some("its last run was not validated");
     // Preflight prints the warnings when the workload starts.
-    let SelectedRun { run, warnings, other_decreases, .. } =
-        match request.select_run(session, selected, (&workload, &record), &|_| {}).await? {
+    let is_shown = request.is_dry_run || !request.args.yes;
+    let SelectedRun { run, warnings, findings, other_decreases, .. } =
+        match request.select_run(session, selected, (&workload, &record), is_shown, &|_| {}).await? {
             Ok(selected) => selected,
             Err(reason) => return Ok(SurveyResult::NothingToDo(Box::new(nothing_to_do(&reason)))),
         };
-    if request.action == ControlAction::RollBack && !request.args.yes {
+    if !request.args.yes {
         // These belong before the prompt too.
-        let named = warnings.into_iter().map(|warning| format!("{}: {warning}", member.workload.label(true)));
+        let of_rollback = warnings.into_iter().filter(|_| request.action == ControlAction::RollBack);
+        let named =
+            of_rollback.chain(findings.warnings()).map(|warning| format!("{}: {warning}", member.workload.label(true)));
         session.warn(&named.collect::<Vec<_>>());
     }
+
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
     member.is_adopting = request.action != ControlAction::RollBack && run.is_adopting();
     if request.args.selection.all && !request.args.yes {

@@ -3,7 +3,7 @@
 use super::control::ControlRequest;
 use super::execute::{BackgroundTask, execute_with_view};
 use super::takeover::{Reply, confirm_takeover};
-use super::{Operation, Preflight, Target};
+use super::{Operation, Preflight, Prepared, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
 use crate::cli::ui::confirm::can_prompt;
@@ -11,20 +11,20 @@ use crate::cli::ui::streams::write_stderr;
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
-use crate::core::record::evidence::scope::PlannedChecks;
+
 use crate::core::rollout::control::ControlAction;
-use crate::core::rollout::fleet::WorkloadOutcome;
+use crate::core::rollout::fleet::{FleetMember, WorkloadOutcome};
 use crate::core::rollout::outcome::Outcome;
 use crate::error::CommandResult;
 use crate::render::term::mode::OutputFlag;
 
 impl Target<'_> {
-    /// On a terminal, also prompts for each manual approval. `confirmed` has the checks of a plan that the user has
+    /// On a terminal, also prompts for each manual approval. `confirmed` is its part of a plan that the user has
     /// already agreed to.
     pub(crate) async fn execute_with_approvals(
         &self,
         background: Option<BackgroundTask<'_>>,
-        confirmed: Option<&PlannedChecks>,
+        confirmed: Option<&FleetMember>,
     ) -> CommandResult<WorkloadOutcome> {
         let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed, None)).await? else {
             return Ok(WorkloadOutcome::new(Outcome::NothingToDo, "not confirmed"));
@@ -54,12 +54,12 @@ impl Target<'_> {
     }
 
     /// Executes the target if both stages allow it. Returns `None` if the user declined, and after a dry run.
-    /// `seen` has the warnings of a prompt at which the user has chosen `--verify`.
+    /// `seen` is the preflight at whose prompt the user has chosen `--verify`.
     async fn preflight_and_confirm(
         &self,
         background: Option<BackgroundTask<'_>>,
-        confirmed: Option<&PlannedChecks>,
-        seen: Option<&[Hint]>,
+        confirmed: Option<&FleetMember>,
+        seen: Option<&Prepared>,
     ) -> CommandResult<Option<WorkloadOutcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
@@ -67,23 +67,24 @@ impl Target<'_> {
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
         let stopped = |reason| self.stopped_in_preflight(reason);
         let name = self.workload();
-        let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
-            Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
-            Preflight::NothingToDo(reason) => return Err(reason),
-            Preflight::Unhealthy(problem) => {
-                session.print_notice(&format!("{name} unchanged, but {problem}"))?;
-                session.suggest(hint!["to inspect: ", command("status", self.workload())]);
-                return Ok(Some(WorkloadOutcome::new(Outcome::Unhealthy, problem.to_string())));
-            }
-            Preflight::LeftOut(reason) => {
-                session.print_notice(&format!("{name} is left out: {reason}"))?;
-                return Ok(Some(WorkloadOutcome::new(Outcome::NothingToDo, reason)));
-            }
-            Preflight::Unchanged => {
-                session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
-                return Ok(Some(WorkloadOutcome::new(Outcome::Unchanged, "")));
-            }
-        };
+        let mut prepared =
+            match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
+                Preflight::Ready(prepared) => prepared.into_planned(confirmed)?,
+                Preflight::NothingToDo(reason) => return Err(reason),
+                Preflight::Unhealthy(problem) => {
+                    session.print_notice(&format!("{name} unchanged, but {problem}"))?;
+                    session.suggest(hint!["to inspect: ", command("status", self.workload())]);
+                    return Ok(Some(WorkloadOutcome::new(Outcome::Unhealthy, problem.to_string())));
+                }
+                Preflight::LeftOut(reason) => {
+                    session.print_notice(&format!("{name} is left out: {reason}"))?;
+                    return Ok(Some(WorkloadOutcome::new(Outcome::NothingToDo, reason)));
+                }
+                Preflight::Unchanged => {
+                    session.print_notice(&format!("{name} unchanged: every eligible pod has these values"))?;
+                    return Ok(Some(WorkloadOutcome::new(Outcome::Unchanged, "")));
+                }
+            };
 
         let prompt = prepared.prompt.clone().warnings(session.connection_flags.messages(&prepared.warnings));
         if matches!(self.operation, Operation::Control(ControlRequest { is_dry_run: true, .. }, _)) {
@@ -97,13 +98,17 @@ impl Target<'_> {
 
         // The user decides again if the offered analysis is impossible, or if its preflight has found more.
         let is_as_offered = prepared.metrics.is_some()
-            && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.contains(warning)));
+            && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.warnings.contains(warning)));
         let is_confirmed = confirmed.is_some() || is_as_offered;
+        if is_as_offered {
+            prepared.confirm_as_of(seen.and_then(Prepared::confirmed));
+        }
+        prepared.request.is_confirmed_at_prompt = !consent.yes && confirmed.is_none();
 
         match confirm_takeover(session, &prepared.request.workload, prompt, consent, is_confirmed).await? {
             Reply::Verify => {
                 let Some(verified) = self.verified() else { return Ok(None) };
-                Box::pin(verified.preflight_and_confirm(background, None, Some(&prepared.warnings))).await
+                Box::pin(verified.preflight_and_confirm(background, None, Some(&prepared))).await
             }
             Reply::Decided(ConsentDecision::No) => Ok(None),
             Reply::Decided(consent) => {

@@ -12,17 +12,20 @@ use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::hazards::{Response, Wanted};
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::control::{
-    ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, restored_by_rollback,
+    ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, lowered_by_run, restored_by_rollback,
 };
 use crate::core::rollout::intent::{Declined, RunIntent};
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 use crate::core::rollout::undo::to_run::ReturnToRun;
 use crate::core::rollout::undo::{Decrease, RollbackScope, SelectedRollback, TemplateFate, Undo};
 use crate::engine::RunRequest;
+use crate::engine::hazards::{Findings, Subject};
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
@@ -79,6 +82,7 @@ pub(crate) struct SelectedRun {
     intent: ControlIntent,
     metrics: Option<Box<dyn Metrics>>,
     pub warnings: Vec<String>,
+    pub findings: Findings,
     /// What a rollback leaves in effect.
     pub other_decreases: Vec<Decrease>,
     template_fate: Option<TemplateFate>,
@@ -103,16 +107,18 @@ impl<'a> ControlRequest<'a> {
     }
 
     /// Finds the run that the action applies to, and checks that the action is allowed. The outer error is a refusal or
-    /// a failure; the inner one says why there is nothing to do.
+    /// a failure; the inner one says why there is nothing to do. Only a run that `is_shown` before it goes on has its hazards
+    /// read here, because the run itself reads them anyway.
     pub(crate) async fn select_run(
         self,
         session: &Session,
         target: &ControlTarget,
         (workload, record): (&WorkloadView, &Record),
+        is_shown: bool,
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         if self.action == ControlAction::RollBack {
-            return Box::pin(self.select_rollback(session, target, workload, record)).await;
+            return Box::pin(self.select_rollback(session, target, workload, record, is_shown)).await;
         }
         let (run, intent) = match self.action.select(record, self.skip_analysis) {
             Err(error) if error.is_noop() => return Ok(Err(self.refusal(workload, error))),
@@ -132,8 +138,12 @@ impl<'a> ControlRequest<'a> {
         if self.action == ControlAction::Resume {
             warnings.extend(session.preflight().check_resumed_persistence(workload, record).await?);
         }
+        let is_judged = self.action == ControlAction::Resume && is_shown;
+        let findings =
+            if is_judged { Box::pin(hazards_of_resume(session, workload, record, run)).await? } else { Findings::NONE };
         Ok(Ok(SelectedRun {
             run: run.clone(),
+            findings,
             intent,
             metrics,
             warnings,
@@ -148,6 +158,7 @@ impl<'a> ControlRequest<'a> {
         target: &ControlTarget,
         workload: &WorkloadView,
         record: &Record,
+        is_shown: bool,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         if let Some(loaded) = &target.recommendation
             && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
@@ -179,6 +190,16 @@ impl<'a> ControlRequest<'a> {
             Err(error) => return Err(self.refusal_with_hints(session, workload, error, &undo)),
         };
 
+        let wanted = if is_shown { Wanted::ALL } else { Wanted::NOTHING };
+        let reader = session.preflight().hazard_reader();
+        let findings =
+            Box::pin(reader.of_rollback(Subject::new(workload, &pods, record), &run, self.to_run.is_some(), wanted))
+                .await;
+        if let Some(hazard) = findings.hazards.iter().find(|hazard| hazard.response(findings.path) == Response::Refuse)
+        {
+            return Err(PreflightError::of_hazard(&workload.reference, hazard).into());
+        }
+
         let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
         check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
         let mut warnings = control::rollback_warnings(&run, &undo);
@@ -188,7 +209,7 @@ impl<'a> ControlRequest<'a> {
         let other_decreases = undo.decreases_beside(&restored_by_rollback(&run));
         let stuck = StuckDeploy::of_rollback(&run, workload, &pods).map(|deploy| deploy.template_fate());
         let template_fate = stuck.or(undo.template_fate.filter(|_| run.adoption.is_some()));
-        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings, other_decreases, template_fate }))
+        Ok(Ok(SelectedRun { run, intent, metrics: None, warnings, findings, other_decreases, template_fate }))
     }
 
     fn refusal_with_hints(
@@ -227,19 +248,45 @@ impl<'a> ControlRequest<'a> {
             require_permissions(session, reference).await?;
         }
         let workload = session.workload(reference).await?;
-        let selected = self.select_run(session, target, (&workload, &session.record(&workload).await?), warn).await?;
-        let SelectedRun { run, intent, metrics, warnings, other_decreases, template_fate } = match selected {
-            Ok(selected) => selected,
-            Err(reason) => return Ok(Preflight::NothingToDo(reason)),
-        };
+        let record = session.record(&workload).await?;
+        // A fleet has had its prompt.
+        let is_shown = self.is_dry_run || !(self.args.yes || self.args.is_fleet());
+        let selected = self.select_run(session, target, (&workload, &record), is_shown, warn).await?;
+        let SelectedRun { run, intent, metrics, mut warnings, findings, other_decreases, template_fate } =
+            match selected {
+                Ok(selected) => selected,
+                Err(reason) => return Ok(Preflight::NothingToDo(reason)),
+            };
         let prompt =
             control::prompt(self.action, &run, reference, template_fate, session.connection.context.as_deref())
                 .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
-        let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
+        warnings.extend(findings.warnings());
+        let hazards = findings.hazards;
+        let request = RunRequest {
+            workload,
+            read_at: None,
+            cached_record: None,
+            intent,
+            revision,
+            hazards,
+            is_confirmed_at_prompt: false,
+        };
         let warnings = warnings.into_iter().map(Hint::from).collect();
         Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
     }
+}
+
+/// A run that lowers nothing needs no pods.
+async fn hazards_of_resume(
+    session: &Session,
+    workload: &WorkloadView,
+    record: &Record,
+    run: &Run,
+) -> CommandResult<Findings> {
+    let lowers = run.is_undoing_on_request() || !lowered_by_run(run).is_empty();
+    let pods = if lowers { session.cluster.cached_pods(workload).await? } else { Vec::new() };
+    Ok(session.preflight().hazard_reader().of_resume(Subject::new(workload, &pods, record), run).await)
 }
 
 /// Reports all missing permissions at once, instead of failing on the first forbidden request.

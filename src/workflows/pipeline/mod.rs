@@ -30,9 +30,9 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::ConsentFlags;
 use crate::core::record::evidence::problem::Problem;
-use crate::core::record::evidence::scope::PlannedChecks;
+use crate::core::record::journal::Confirmed;
 use crate::core::record::run::outcome::StopReason;
-use crate::core::rollout::fleet::Waves;
+use crate::core::rollout::fleet::{FleetMember, Waves};
 use crate::core::rollout::intent::RunIntent;
 use crate::engine::{RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -205,10 +205,28 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
+    /// The amounts that a new run records as confirmed.
+    fn confirmed(&self) -> Option<&Confirmed> {
+        let RunIntent::Start(started) = &self.request.intent else { return None };
+        started.confirmed.as_ref()
+    }
+
+    /// The user has agreed to an earlier preflight, so a raise since then must not count as confirmed.
+    fn confirm_as_of(&mut self, earlier: Option<&Confirmed>) {
+        if let (RunIntent::Start(started), Some(earlier)) = (&mut self.request.intent, earlier)
+            && let Some(own) = &mut started.confirmed
+        {
+            *own = Confirmed { heaps: std::mem::take(&mut own.heaps), ..earlier.clone() };
+        }
+    }
+
     /// Refuses a run that lacks a check of the plan that the user agreed to.
-    pub(crate) fn into_planned(self, planned: &PlannedChecks) -> CommandResult<Self> {
+    pub(crate) fn into_planned(mut self, member: Option<&FleetMember>) -> CommandResult<Self> {
+        let Some(member) = member else { return Ok(self) };
+        self.confirm_as_of(member.confirmed.as_ref());
+
         let RunIntent::Start(started) = &self.request.intent else { return Ok(self) };
-        let Some(gap) = planned.lost_by(started) else { return Ok(self) };
+        let Some(gap) = member.checks.lost_by(started) else { return Ok(self) };
         let workload = &self.request.workload.reference;
         Err(CommandError::refused(format!("a planned check of {workload} is no longer possible: {gap}"))
             .hint("run the command again for a new plan"))

@@ -115,6 +115,8 @@ pub(crate) async fn preflight(
             ..start
         })),
         revision: spec.revision(),
+        hazards: report.hazards,
+        is_confirmed_at_prompt: false,
     };
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings: warnings.into_texts() })))
 }

@@ -260,7 +260,15 @@ impl TestProcess {
                 intent(&command, &record, &workload).map_err(|declined| RunError::Declined(web(), declined))?;
             (intent, record.run.expect("an intent needs a run").started.revision, None)
         };
-        let request = RunRequest { workload, read_at: None, cached_record, intent, revision };
+        let request = RunRequest {
+            workload,
+            read_at: None,
+            cached_record,
+            intent,
+            revision,
+            hazards: Vec::new(),
+            is_confirmed_at_prompt: false,
+        };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
         Box::pin(self.runner().run(request, &consent, &mut report)).await

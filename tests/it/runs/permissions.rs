@@ -151,9 +151,11 @@ async fn rbac_yaml_covers_every_request() {
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     let process = harness.process("ann");
     process.cluster.conflicting_controllers(&web()).await;
-    let granted = permissions_for(RbacFeature::Rollout);
     for request in harness.sandbox.requests().iter().filter(|request| is_from_kapr(request)) {
         let Some((verb, group, resource_path)) = rbac_attributes(request) else { continue };
+        // A rollback asks admission about lower values only if the user may also adopt them.
+        let asks_admission = request.query.contains("dryRun") && !resource_path.ends_with("/resize");
+        let granted = permissions_for(if asks_admission { RbacFeature::Adopt } else { RbacFeature::Rollout });
         let is_granted = granted.iter().any(|permission| {
             (permission.verb, permission.group, permission.resource_path()) == (&*verb, &*group, resource_path.clone())
         });

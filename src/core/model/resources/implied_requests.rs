@@ -36,7 +36,7 @@ impl ContainerResources {
         self.get(&slot.container)?.with_implied_requests().get(slot.key)
     }
 
-    /// The highest amount that any of these gives in each slot.
+    /// The highest amount that any of these pods or templates gives in each slot.
     pub(crate) fn highest<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut highest = Self::new();
         for (name, values) in all.into_iter().flatten() {
@@ -44,6 +44,15 @@ impl ContainerResources {
             *known = known.combine(&values.with_implied_requests(), u64::max);
         }
         highest
+    }
+
+    /// Takes the higher amounts of `values`, which need not be all of a container's, and so imply no request.
+    pub(crate) fn raise_to(&mut self, values: &Self) {
+        for value in values.settings() {
+            if self.amount(&value.slot) < Some(value.amount) {
+                self.set(value);
+            }
+        }
     }
 
     /// Whether this template gives a new pod the value.

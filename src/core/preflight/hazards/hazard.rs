@@ -1,5 +1,6 @@
 //! A hazard: its value, its evidence and its remedy, and how they are worded.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Objection, Response, Write, WritePath};
@@ -165,6 +166,17 @@ pub(crate) fn kept_values(hazards: &[Hazard], path: WritePath, write: &Write, po
         }
     }
     kept
+}
+
+/// Why a rollback has left these values, as a sentence without its period.
+pub(crate) fn describe_kept<'a>(kept: impl IntoIterator<Item = &'a KeptValue>) -> Option<String> {
+    let kept = kept.into_iter().collect::<Vec<_>>();
+    let keys = kept.iter().map(|kept| kept.slot.key.to_string()).collect::<BTreeSet<_>>();
+    let reasons = kept.iter().map(|kept| kept.reason.as_str()).collect::<BTreeSet<_>>();
+
+    let keys = Vec::from_iter(keys).join(" and ");
+    let reasons = Vec::from_iter(reasons).join("; ");
+    (!kept.is_empty()).then(|| format!("the undo does not lower {keys}: {reasons}"))
 }
 
 const fn partner_of(key: ResourceKey) -> ResourceKey {

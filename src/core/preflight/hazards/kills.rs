@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 
 use super::{Evidence, Facts};
+
 use crate::core::model::pod::PodView;
-use crate::core::model::pod::pod_health::was_last_oom_killed;
 use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::resources::{Setting, Slot};
 use crate::core::record::evidence::oom::LastKill;
@@ -15,8 +15,9 @@ struct Kill<'a> {
     is_new: bool,
 }
 
-pub(crate) fn has_kill(pod: &PodView) -> bool {
-    pod.containers.values().any(was_last_oom_killed)
+/// Whether the pod's status has an OOM kill after this time. Without a time, any kill counts.
+pub(crate) fn was_killed_since(pod: &PodView, since: Option<Timestamp>) -> bool {
+    pod.containers.iter().any(|(name, _)| killed_at(pod, name) > since)
 }
 
 /// When the container was last OOM-killed, if its status says so.

@@ -20,8 +20,8 @@ use jiff::Timestamp;
 
 pub(crate) use self::failures::highest_killed_limit;
 pub use self::hazard::{Evidence, Hazard};
-pub(crate) use self::hazard::{HazardId, kept_values, warnings};
-pub(crate) use self::kills::has_kill;
+pub(crate) use self::hazard::{HazardId, describe_kept, kept_values, warnings};
+pub(crate) use self::kills::was_killed_since;
 pub(crate) use self::raises::{Seen, confirm};
 pub(crate) use self::response::{Response, WritePath};
 pub use self::write::Write;

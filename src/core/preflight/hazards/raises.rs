@@ -35,13 +35,16 @@ pub(crate) fn confirm(
     // The process of a superseded run may still resize pods, and its adoption is undone.
     if let Some(run) = record.active() {
         on_pods.extend(run.distinct_baselines());
-        on_pods.push(run.started.target.clone());
+
         if run.adoption.is_some() {
             template = ContainerResources::highest([&template, &run.started.template]);
         }
     }
 
     let mut pods = ContainerResources::highest(&on_pods);
+    if let Some(run) = record.active() {
+        pods.raise_to(&run.started.target);
+    }
     pods.retain(|name, _| target.contains_key(name));
     template.retain(|name, _| target.contains_key(name));
     let kills = replicas.iter().flat_map(|pod| target.keys().filter_map(|name| killed_at(pod, name)));
@@ -63,9 +66,12 @@ impl Seen {
 
     /// The highest amounts that any run or the `source` has had. Where neither has one, the template stands in.
     pub(crate) fn by_runs(runs: &[RunSummary], source: &ContainerResources, workload: &WorkloadView) -> Self {
-        let of_runs =
-            runs.iter().flat_map(|run| run.values_before().chain([&run.started.target, &run.started.template]));
-        let known = ContainerResources::highest(of_runs.chain([source]));
+        let of_runs = runs.iter().flat_map(|run| run.values_before().chain([&run.started.template]));
+        let mut known = ContainerResources::highest(of_runs.chain([source]));
+        for run in runs {
+            known.raise_to(&run.started.target);
+        }
+
         let template = ContainerResources::highest([&workload.template]).settings().chain(known.settings()).collect();
         let amounts = Confirmed { at: Timestamp::MAX, template, pods: known, ..Confirmed::default() };
         Self { amounts, has_confirmed_template: false, is_confirmed: false }

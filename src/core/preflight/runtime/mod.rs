@@ -20,7 +20,7 @@ use serde::Serialize;
 pub(crate) use self::detection::{
     PodGroup, configured_heaps, detect_heaps, heaps_at_next_start, lowered_groups, pod_groups,
 };
-pub use self::heap_check::HeapCheck;
+pub(crate) use self::heap_check::HeapCheck;
 pub(crate) use self::heap_check::{
     certain_heap, format_safe_limit, heap_gaps, heap_side_effects, heap_warnings, safe_limit,
 };

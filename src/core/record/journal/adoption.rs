@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::KeptValue;
 use crate::core::model::pod::PodUid;
+use crate::core::model::resources::Resources;
 use crate::core::record::persist::{PolicyType, ResourceBlocks};
 
 /// The planned template change. Recorded before the first write.
@@ -97,6 +99,22 @@ impl AdoptionState {
 }
 
 impl Adoption {
+    /// This adoption, as if the template had had the `kept` values before it, so that its undo leaves them.
+    #[must_use]
+    pub(crate) fn keeping(mut self, kept: &[KeptValue]) -> Self {
+        for KeptValue { slot, .. } in kept {
+            let (Some(previous), Some(desired)) =
+                (self.previous.get_mut(&slot.container), self.desired.get(&slot.container))
+            else {
+                continue;
+            };
+            let mut higher = Resources::default();
+            higher.set(slot.key, desired.value(slot.key).max(previous.value(slot.key)));
+            *previous = previous.with_values(&higher);
+        }
+        self
+    }
+
     /// The adoption that undoes this one, however far it got. A template that another tool applied is left as it is.
     #[must_use]
     pub(crate) fn reversed(self) -> Self {

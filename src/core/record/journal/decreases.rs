@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Run, RunStarted};
+use super::{Run, RunStarted, Stage};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
+use crate::core::record::run::cause::Cause;
 
 /// The containers of a run's target, as they were when the user confirmed it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -61,6 +62,11 @@ impl RunStarted {
 }
 
 impl Run {
+    /// Whether a user has asked for the rollback that is under way. Only such a rollback may keep a value.
+    pub(crate) const fn is_undoing_on_request(&self) -> bool {
+        matches!(self.stage, Stage::RollingBack { cause: Cause::Requested { .. }, is_abort: false, .. })
+    }
+
     /// The value that someone has raised on a pod since the confirmation, if the run must therefore not select that pod.
     pub(crate) fn raised_by_hand(&self, pod: &PodView) -> Option<Setting> {
         let is_candidate = pod.resized_at.is_some() && !self.pods.contains_key(&pod.uid);

@@ -114,7 +114,7 @@ impl<'a> ChangedValues<'a> {
         });
         let old =
             in_template.filter(|change| !self.only_ends_earlier_cut(*change)).filter_map(|change| old_setting(&change));
-        within_limits(old.collect(), &self.workload.template)
+        within_limits(old.filter(|old| !self.run.started.keeps(&old.slot)).collect(), &self.workload.template)
     }
 
     pub(super) fn any_is_in_template(&self) -> bool {

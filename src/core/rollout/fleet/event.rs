@@ -18,6 +18,7 @@ use crate::core::preflight::startup::StartupWarning;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::{CheckScope, PlannedChecks};
+use crate::core::record::journal::Confirmed;
 use crate::core::record::journal::{Run, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
@@ -104,6 +105,9 @@ pub(crate) struct FleetMember {
     /// What its rollback would leave in effect.
     #[serde(skip)]
     pub other_decreases: Vec<Decrease>,
+    /// The amounts in the plan. Its run may start hours later.
+    #[serde(skip)]
+    pub confirmed: Option<Confirmed>,
 }
 
 impl FleetMember {
@@ -137,6 +141,7 @@ impl FleetMember {
             uses_approval: false,
             is_adopting: false,
             other_decreases: Vec::new(),
+            confirmed: None,
         }
     }
 
@@ -172,6 +177,7 @@ impl FleetMember {
             changes,
             short_changes,
             checks: PlannedChecks::of(&policy, not_checked),
+            confirmed: Some(preflight.confirmed.clone()),
             is_single,
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
             is_restoration: preflight.safety.is_restoration,

@@ -75,6 +75,10 @@ impl Rollout {
         let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
         match response {
             AdoptionOutcome::Planned(adoption) => {
+                let progress = self.guard_plan(&adoption, observation, out);
+                if progress.blocks() {
+                    return progress;
+                }
                 self.record(out, Entry::Adopting(adoption));
                 return Progress::Changed;
             }
@@ -190,6 +194,13 @@ impl Rollout {
             self.end_undo(None, out);
             return Progress::Changed;
         };
+        let is_kept =
+            matches!(&self.run.adoption, Some(AdoptionState::Finished(_))) && !self.run.started.kept.is_empty();
+        if is_kept && adoption.clone().keeping(&self.run.started.kept).previous == adoption.desired {
+            self.end_undo(None, out);
+            return Progress::Changed;
+        }
+
         let is_undoing = true;
         let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
         // kapr restores only a template that it patched itself, never one that another tool applied.
@@ -209,7 +220,7 @@ impl Rollout {
                 self.track_written_values();
                 self.end_undo(None, out);
                 self.adopting.is_restored |= patched_by_kapr.is_some();
-                out.info(undo_notice(&self.workload, patched_by_kapr.is_some()));
+                out.info(undo_notice(&self.workload, patched_by_kapr.is_some(), !self.run.started.kept.is_empty()));
                 self.roll_back_new_pods(&adoption, observation, out);
             }
             // A stopping process does not retry failed requests, so it leaves the undo to the next process.
@@ -278,7 +289,9 @@ impl Rollout {
             let task = match self.run.adoption.clone() {
                 None => AdoptionTask::Plan { manifest_deadline: None },
                 Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { manifest_deadline: until },
-                Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(adoption),
+                Some(AdoptionState::Finished(adoption)) => {
+                    AdoptionTask::PlanUndo(adoption.keeping(&self.run.started.kept))
+                }
                 Some(AdoptionState::InProgress(adoption)) if is_undoing && !adoption.is_undo => {
                     self.process = ProcessState::Running;
                     return Some(AdoptionOutcome::Planned(Box::new(adoption.reversed())));
@@ -355,8 +368,10 @@ fn values_without_adoption(pod: &PodView, undo: &Adoption) -> ContainerResources
     baseline
 }
 
-fn undo_notice(workload: &WorkloadRef, is_template_restored: bool) -> String {
-    if is_template_restored {
+fn undo_notice(workload: &WorkloadRef, is_template_restored: bool, keeps_values: bool) -> String {
+    if is_template_restored && keeps_values {
+        format!("the template of {workload} is back at its old values, except for those that stay")
+    } else if is_template_restored {
         format!(
             "the template of {workload} is back at its old values. If the manifest has the new values, \
              revert it: applying it would replace the pods"

@@ -78,6 +78,7 @@ pub(super) fn current_wait(
                 .or_else(|| lost_patch_wait(rollout, observation))
                 .or_else(|| eviction_wait(rollout, observation))
                 .or(awaits_policy.then_some(persistence_wait))
+                .or_else(|| lowered_pods_wait(rollout, observation))
         }
         Stage::Stepping { .. } => {
             pod_wait().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
@@ -126,6 +127,21 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
         WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
     };
     Some(observation.waiting_on(reason, *since, pod.deadline.filter(|_| !is_blocked)))
+}
+
+/// The wait of a requested rollback that has lowered a value.
+fn lowered_pods_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
+    let since = rollout.restored_at?;
+    let policy = &rollout.run.started.policy;
+    let unready = rollout.unready_after_rollback(observation);
+    if let Some(first) = unready.first() {
+        let reason = WaitReason::Readiness { pods: unready.len(), pod: first.name.clone() };
+        return Some(observation.waiting_on(reason, since, Some(since + policy.resize_timeout)));
+    }
+
+    let pods = rollout.pods.values().filter(|pod| pod.progress == PodProgress::Restored).count();
+    let reason = WaitReason::StayingReady { pods, min_ready: policy.min_ready };
+    Some(observation.waiting_on(reason, since, Some(since + policy.min_ready)))
 }
 
 /// The wait for patches with lost responses, which the API server may still apply.

@@ -89,8 +89,14 @@ pub(crate) fn inspect_run(
     rollout.pods = uids.into_iter().filter_map(inspect_pod).collect();
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
     // Only the blockers are used, so the number of concurrent requests is unlimited.
-    let batch =
-        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, server_minor, observation);
+    let batch = patches::next_patches(
+        &rollout.run,
+        &rollout.pods,
+        &rollout.counts,
+        patches::PatchLimits { concurrency: usize::MAX, holds_decreases: false },
+        server_minor,
+        observation,
+    );
     let waiting = if outcome.is_none() { current_wait(&rollout, observation, &batch.blockers) } else { None };
     let waiting = waiting.map(|waiting| with_fallback_start(waiting, &rollout.run, observation.now));
     let touched =

@@ -15,6 +15,7 @@ mod analyzed_steps;
 mod current_wait;
 mod early_check;
 mod figures;
+mod guard;
 pub(crate) mod health;
 pub(crate) mod inspection;
 pub(crate) mod persist;
@@ -29,6 +30,7 @@ mod stages;
 mod standing;
 mod startup;
 
+pub(crate) use self::guard::FACTS_LIFETIME;
 pub(crate) use self::reconciler::ReconcileOutput;
 pub use self::reconciler::{Rollout, reconcile};
 pub(crate) use result::{add_preempted, stopped_result};

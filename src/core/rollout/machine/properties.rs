@@ -168,7 +168,11 @@ impl FakeCluster {
                 Effect::ReadBudgets => panic!("unexpected PDB read"),
                 Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
                 Effect::QueryMetrics(queries) => panic!("unexpected queries: {queries:?}"),
-                effect @ (Effect::Persist(_) | Effect::Adopt(_) | Effect::StopAwaitingDeploy | Effect::Startup(_)) => {
+                effect @ (Effect::ReadHazards(_)
+                | Effect::Persist(_)
+                | Effect::Adopt(_)
+                | Effect::StopAwaitingDeploy
+                | Effect::Startup(_)) => {
                     panic!("unexpected effect: {effect:?}")
                 }
             }

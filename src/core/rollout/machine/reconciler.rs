@@ -12,10 +12,11 @@ use super::adopt::AdoptionProgress;
 use super::analysis::AnalysisProgress;
 use super::current_wait::current_wait;
 use super::early_check::Suspicion;
+use super::guard::Guard;
 use super::persist::{RemovedPolicy, RestoreState};
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
-use super::pods::patches::{self, PatchBlockers};
+use super::pods::patches::{self, PatchBlockers, PatchLimits};
 use super::pods::pod_reconciler::{self, PodReconciler};
 use super::pods::selection;
 use super::pods::state::{PodProgress, TrackedRunPod};
@@ -37,7 +38,7 @@ use crate::core::record::run::outcome::{Conclusion, StopReason};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
-use crate::core::rollout::effect::{Effect, Resize};
+use crate::core::rollout::effect::{Effect, HazardQuery, Resize};
 use crate::core::rollout::event::{Event, PodEvent};
 use crate::core::rollout::machine::figures::FigurePreview;
 use crate::core::rollout::observation::Observation;
@@ -77,6 +78,10 @@ pub struct Rollout {
     pub(super) removed_policy: Option<RemovedPolicy>,
     /// The rollback has corrected the baselines of selected pods that were created with the run's values.
     pub(super) has_examined_baselines: bool,
+    /// `None` if nothing answers its queries, as in an inspection.
+    pub(super) guard: Option<Guard>,
+    /// Since when a requested rollback has had nothing left to restore.
+    pub(super) restored_at: Option<ConnectedInstant>,
 }
 
 /// The lifecycle of this process within the run.
@@ -127,6 +132,7 @@ pub(crate) struct PendingOutput {
     /// Ends the adoption's wait for another tool to apply the manifest.
     pub stop_awaiting_deploy: bool,
     pub startup: Option<trial::Request>,
+    pub hazard_query: Option<HazardQuery>,
     /// Run-level deadlines. Each pod tracks its own.
     pub deadlines: Deadlines,
 }
@@ -151,6 +157,9 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     let mut blockers = PatchBlockers::default();
     if !rollout.is_finished() {
         rollout.startup.receive(observation);
+        if let Some(guard) = &mut rollout.guard {
+            guard.receive(observation);
+        }
         rollout.receive_early_check(observation);
         let responded = rollout.handle_responses(observation, &mut out);
         rollout.handle_stop(observation, &mut out);
@@ -171,6 +180,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     }
     effects.extend(out.resizes.into_iter().map(Effect::Resize));
     effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
+    effects.extend(out.hazard_query.map(|query| Effect::ReadHazards(Box::new(query))));
     effects.extend(out.evictions.into_iter().map(Effect::Evict));
     effects.extend(out.queries.map(Effect::QueryMetrics));
     effects.extend(out.persist_request.map(|request| Effect::Persist(Box::new(request))));
@@ -215,6 +225,8 @@ impl Rollout {
             history: CompactedHistory::default(),
             removed_policy: None,
             has_examined_baselines: false,
+            guard: None,
+            restored_at: None,
         }
     }
 
@@ -419,8 +431,8 @@ impl Rollout {
         }
         let now = observation.connected_now;
         let concurrency = self.throttle.concurrency(now, &mut out.deadlines);
-        let batch =
-            patches::next_patches(&self.run, &self.pods, &self.counts, concurrency, self.server_minor, observation);
+        let limits = PatchLimits { concurrency, holds_decreases: self.holds_decreases() };
+        let batch = patches::next_patches(&self.run, &self.pods, &self.counts, limits, self.server_minor, observation);
         if let Some(reason) = &batch.blockers.permanent {
             let message = format!("a pod would restart, and {reason}");
             self.stop(StopReason::Refused { message }, observation);

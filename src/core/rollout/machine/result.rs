@@ -7,12 +7,15 @@ use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{NODE_NOT_READY, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
-use crate::core::model::pod::PodUid;
 use crate::core::model::pod::ineligible::IneligibleReason;
-use crate::core::model::resources::{ContainerResources, contains_values, restrict_to_keys, template_differences};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resources::{
+    ContainerResources, Setting, contains_values, restrict_to_keys, template_differences,
+};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::startup;
 use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
@@ -25,6 +28,7 @@ use crate::core::record::startup::StartupCheck;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::effect::Effect;
 use crate::core::rollout::event::Event;
+use crate::core::rollout::machine::health::reverts::describe_manager;
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::outcome::{Goal, Outcome};
@@ -61,11 +65,13 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     } else {
         new_pod_values(rollout, conclusion, template_values, observation)
     };
+    let unready = Some(rollout.unready_after_rollback(observation)).filter(|pods| !pods.is_empty());
+    let contradiction = unready.map(|pods| Problem::Unready { pods });
     let check_scope = CheckScope::of_run(&rollout.run);
     let owner = observation.workload.owner();
     RunResult {
         conclusion: conclusion.clone(),
-        outcome: outcome(rollout, conclusion, &pods),
+        outcome: outcome(rollout, conclusion, &pods, contradiction.is_some()),
         workload: rollout.workload.clone(),
         run: rollout.run.started.run,
         revision: rollout.run.started.revision.clone(),
@@ -87,7 +93,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         preempted: rollout.run.preempted.clone(),
         oom_kills: rollout.kills_to_report(),
         final_check: None,
-        contradiction: None,
+        contradiction,
         is_in_template: observation.workload.view().is_some_and(|view| view.new_pods_have(&rollout.run.started.target)),
         has_kept_pods: rollout.has_kept_pods(),
         is_rolling_back: ControlAction::Resume.restores(&rollout.run),
@@ -137,7 +143,7 @@ fn pod_results(rollout: &Rollout, is_validated: bool, observation: &Observation<
     pods
 }
 
-fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Outcome {
+fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult], has_unready_pods: bool) -> Outcome {
     let ending = match conclusion {
         Conclusion::Ended(ending) => ending,
         Conclusion::Stopped(stop) => return Outcome::Unfinished(stop.clone()),
@@ -153,7 +159,9 @@ fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Ou
         RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => Goal::Validated,
         RunOutcome::Persisted => Goal::Persisted,
         RunOutcome::Aborted { .. } => return reached(Goal::Aborted, is_template_unrestored),
-        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => return reached(Goal::Undone, is_partial),
+        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => {
+            return reached(Goal::Undone, is_partial || has_unready_pods);
+        }
         RunOutcome::RolledBack { cause: Cause::StartupInconclusive { .. } } => {
             return Outcome::StartupInconclusive(Goal::Undone);
         }
@@ -350,6 +358,9 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
         let (view, ObservedWorkload::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
             return None;
         };
+        if let Some(raise) = rollout.run.raised_by_hand(view) {
+            return Some(raised_pod(view, &raise));
+        }
         // It lacks only the values of injected containers, which are not adopted.
         if adopted.as_ref().is_some_and(|values| contains_values(&view.desired_of(values.keys()), values)) {
             return None;
@@ -372,4 +383,16 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
         let (name, uid, baseline) = (view.name.clone(), uid.0.as_ref().into(), Arc::default());
         Some(PodResult { name, uid, state: PodState::Skipped, message, baseline })
     })
+}
+
+fn raised_pod(view: &PodView, Setting { slot, amount }: &Setting) -> PodResult {
+    let manager = describe_manager(view.resized_by.as_deref());
+    let message = format!("{manager} set container {} {} to {}", slot.container, slot.key, slot.key.exact(*amount));
+    PodResult {
+        name: view.name.clone(),
+        uid: view.uid.0.as_ref().into(),
+        state: PodState::Foreign,
+        message,
+        baseline: Arc::default(),
+    }
 }

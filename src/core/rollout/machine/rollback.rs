@@ -1,5 +1,8 @@
 //! The stage in which a run is rolled back or aborted: its start, and what it waits for until it ends.
 
+use std::time::Duration;
+
+use super::guard::Checkpoint;
 use super::health::raise;
 use super::persist;
 use super::pods::evictions;
@@ -7,6 +10,8 @@ use super::pods::selection;
 use super::pods::state::PodProgress;
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, Rollout};
+use crate::core::preflight::hazards::{Write, was_killed_since};
+use crate::core::record::evidence::problem::NamedPod;
 use crate::core::record::journal::Entry;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -56,6 +61,14 @@ impl Rollout {
         let has_just_begun = out.entries.iter().any(|entry| matches!(entry, Entry::RollbackStarted { .. }));
         self.adopting.awaits_policy_removal = has_just_begun && self.adopting.has_pending_policy;
 
+        if self.run.is_undoing_on_request() && self.guard(Checkpoint::Undo, observation, out).blocks() {
+            // Their increases need not wait. With an adoption, the template comes first.
+            if self.run.adoption.is_none() {
+                self.roll_back_inheriting_pods(observation, out);
+            }
+            return Progress::Waiting;
+        }
+
         let keeps_adoption = self.run.keeps_adoption();
         let progress = if keeps_adoption { Progress::Continue } else { self.restore_template(observation, out) };
         if progress.blocks() {
@@ -79,6 +92,9 @@ impl Rollout {
         if !is_abort && !self.finish_replacement_wait(observation, out) {
             return Progress::Waiting;
         }
+        if self.awaits_lowered_pods(observation, out) {
+            return Progress::Waiting;
+        }
         let Some(cause) = self.final_cause(cause, observation, out) else { return Progress::Waiting };
         let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
         let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
@@ -86,13 +102,49 @@ impl Rollout {
             && is_abort
         {
             (RunOutcome::Aborted { by: by.clone() }, Vec::new())
-        } else if not_restored.is_empty() {
+        } else if not_restored.is_empty() && self.run.started.kept.is_empty() {
             (RunOutcome::RolledBack { cause }, not_restored)
         } else {
             (RunOutcome::RollbackIncomplete { cause }, not_restored)
         };
         self.end_with_unrestored(ending, not_restored, out);
         Progress::Changed
+    }
+
+    /// Gives the pods time to show whether they can run with the values that a requested rollback has lowered. One that the
+    /// rollback restarts or rescues may need longer to become ready.
+    fn awaits_lowered_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+        let Some(write) = self.lowering_rollback() else { return false };
+        let may_recover = write.has_increase;
+        let mut restored = self.pods.values().filter(|pod| pod.progress == PodProgress::Restored).peekable();
+        if restored.peek().is_none() {
+            return false;
+        }
+
+        let is_starting = restored.any(|pod| !pod.observed.ready && (pod.needs_restart || may_recover));
+        let policy = &self.run.started.policy;
+        let since = *self.restored_at.get_or_insert(observation.connected_now);
+        let wait = if is_starting { policy.min_ready.max(policy.resize_timeout) } else { policy.min_ready };
+        !out.deadlines.has_elapsed(since, wait)
+    }
+
+    /// The write of a requested rollback, if it lowers a value of a running pod.
+    fn lowering_rollback(&self) -> Option<&Write> {
+        self.guard.as_ref()?.undo.as_ref().filter(|write| !write.lowered_in_place.is_empty())
+    }
+
+    /// The restored pods that are not ready with the lower values, or were OOM-killed with them, by name.
+    pub(super) fn unready_after_rollback(&self, observation: &Observation<'_>) -> Vec<NamedPod> {
+        let Some(restored_at) = self.restored_at.map(|at| observation.wall_time(at)) else { return Vec::new() };
+        // Status has its times in whole seconds.
+        let since = restored_at.checked_sub(Duration::from_secs(1)).ok();
+
+        let restored = self.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Restored);
+        let pods = restored.filter_map(|(uid, _)| observation.pods.get(uid));
+        let unready = pods.filter(|pod| !pod.is_node_unready && (!pod.is_ready() || was_killed_since(pod, since)));
+        let mut named = unready.map(NamedPod::of).collect::<Vec<_>>();
+        named.sort_by(|a, b| a.name.cmp(&b.name));
+        named
     }
 
     /// Extends a requested rollback to the pods that were created from a pod template with the run's values.

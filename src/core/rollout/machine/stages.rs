@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::analysis;
+use super::guard::Checkpoint;
 use super::persist;
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
@@ -44,8 +45,11 @@ impl Rollout {
                 self.roll_back((**cause).clone(), observation, out);
             } else if let Some(cause) = self.early_failure(observation, out) {
                 self.fail_analysis(cause, observation, out);
+            } else {
+                self.watch_for_hazards(observation, out);
             }
         }
+
         while self.is_running() && self.advance(observation, out) == Progress::Changed {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }
@@ -59,6 +63,11 @@ impl Rollout {
         if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
             return self.restore_template(observation, out);
         }
+        let progress = self.guard_first_patches(observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+
         let progress = self.advance_startup(observation, out);
         if progress.blocks() {
             return progress;
@@ -104,7 +113,11 @@ impl Rollout {
         if progress.blocks() {
             return progress;
         }
-        let Some(slots) = self.select_pods(step, observation, out) else { return Progress::Changed };
+        let slots = StepSlots::of(&self.run, step, &self.counts);
+        let progress = self.select_pods(step, &slots, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
         if self.skip_hopeless_restarts(observation, out).blocks() {
             return Progress::Changed;
         }
@@ -134,33 +147,40 @@ impl Rollout {
     }
 
     /// Selects pods for the step's free slots and reconciles them at once, so that their patches follow the entry.
-    /// Returns `None` after starting a rollback because the step lost too many pods.
+    /// Rolls the run back if the step has lost too many pods.
     fn select_pods(
         &mut self,
         step: usize,
+        slots: &StepSlots,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> Option<StepSlots> {
-        let share = selection::share(&self.run, step);
-        let slots = StepSlots::of(&self.run, step, &self.counts);
+    ) -> Progress {
         if slots.missing == 0 {
-            return Some(slots);
+            return Progress::Continue;
         }
         if slots.too_many_lost {
             let message = format!("{} pods were lost before this step could validate the change", self.counts.lost);
             self.roll_back(Cause::NoPodsLeft { message }, observation, out);
-            return None;
+            return Progress::Changed;
         }
+
         let uids = selection::pods_to_select(&self.run, &self.pods, slots.missing);
-        if !uids.is_empty() {
-            let eligible = self.counts.eligible();
-            let entry = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
-            self.record(out, entry);
-            let pods = uids.iter().filter_map(|uid| Some(observation.pods.get(uid)?.name.clone())).collect();
-            out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
-            self.reconcile_pods(uids.into_iter().collect(), observation, out);
+        if uids.is_empty() {
+            return Progress::Continue;
         }
-        Some(slots)
+        let progress = self.guard(Checkpoint::Step, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+
+        let eligible = self.counts.eligible();
+        let entry = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
+        self.record(out, entry);
+        let share = selection::share(&self.run, step);
+        let pods = uids.iter().filter_map(|uid| Some(observation.pods.get(uid)?.name.clone())).collect();
+        out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
+        self.reconcile_pods(uids.into_iter().collect(), observation, out);
+        Progress::Continue
     }
 
     /// The generations that let a resumed run verify that these pods are unchanged.
@@ -238,9 +258,11 @@ impl Rollout {
             return progress;
         }
         let recorded_pods = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
-        if self.counts.selected < recorded_pods && self.select_pods(step, observation, out).is_none() {
-            // Too many pods were lost, and the rollback has started.
-            return Progress::Changed;
+        if self.counts.selected < recorded_pods {
+            let progress = self.select_pods(step, &StepSlots::of(&self.run, step, &self.counts), observation, out);
+            if progress.blocks() {
+                return progress;
+            }
         }
         if matches!(self.run.stage, Stage::Stepping { .. }) {
             // A substitute was selected.
@@ -282,6 +304,13 @@ impl Rollout {
 
     /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
     fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let is_starting = self.counts.temporarily_ineligible > 0;
+        if !is_starting && observation.pods.values().any(|pod| self.run.raised_by_hand(pod).is_some()) {
+            let message = "no pod is left to validate this step: another client has raised their values".to_owned();
+            self.roll_back(Cause::NoPodsLeft { message }, observation, out);
+            return Progress::Changed;
+        }
+
         let is_unreachable = self.counts.unreachable > 0;
         // Once the unreachable pods are evicted, their replacements get the whole timeout.
         if std::mem::replace(&mut self.awaits_unreachable_pods, is_unreachable) != is_unreachable {
@@ -302,13 +331,19 @@ impl Rollout {
         let last = self.run.last_step();
         let slots = StepSlots::of(&self.run, last, &self.counts);
         if slots.missing > 0 && self.counts.selectable > 0 {
-            return Progress::changed_if(self.select_pods(last, observation, out).is_some());
+            let progress = self.select_pods(last, &slots, observation, out);
+            return if progress.blocks() { progress } else { Progress::Changed };
         }
         // A starting pod is awaited only if the last step would include it.
         let covers_all = selection::covers_all_pods(&self.run, &self.counts);
         if self.counts.restoring > 0 || (covers_all && self.awaits_starting_pod(observation, out)) {
             return Progress::Waiting;
         }
+        let progress = self.guard(Checkpoint::AfterSteps, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+
         let has_helped_none =
             self.counts.uncured > 0 && !self.counts.has_healthy && !self.run.started.policy.allow_unhealthy;
         match if has_helped_none { Persist::None } else { self.run.started.policy.persist } {
@@ -361,6 +396,10 @@ impl Rollout {
         if let ObservedWorkload::Gone(_) = observation.workload {
             self.end(RunOutcome::ValidatedWithoutPersistence, out);
             return Progress::Changed;
+        }
+        let progress = self.guard_keeping(observation, out);
+        if progress.blocks() {
+            return progress;
         }
         if self.run.adoption.is_some() {
             return self.adopt(observation, out);

@@ -20,6 +20,7 @@ mod start;
 mod steps;
 pub(crate) mod stuck_deploy;
 pub(crate) mod to_run;
+mod write;
 
 use jiff::Timestamp;
 
@@ -29,6 +30,7 @@ pub use self::obstacle::Obstacle;
 pub(crate) use self::obstacle::TemplateFate;
 pub(crate) use self::start::{RollbackScope, SelectedRollback};
 pub(crate) use self::steps::{UndoStep, is_stuck};
+pub(crate) use self::write::rollback_write;
 use super::final_check::rollback::{ChangedValues, has_value};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::reports_values;

@@ -9,10 +9,12 @@ use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, Verb, keeping};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::{Run, Stage};
+use crate::core::preflight::hazards::describe_kept;
+use crate::core::record::journal::{KeptValue, Run, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::Author;
+use crate::core::rollout::final_check::rollback::has_value;
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,13 +25,15 @@ pub(crate) enum UndoStep {
         owner: String,
         values: ContainerResources,
     },
+    /// A hazard keeps the rollback from lowering a value. The sentence has its remedy.
+    RemoveHazard(String),
 }
 
 impl Undo {
     pub(crate) fn commands(&self) -> Vec<Suggestion> {
         let commands = self.steps.iter().filter_map(|step| match step {
             UndoStep::Run(command) => Some(command.clone()),
-            UndoStep::Edit { .. } => None,
+            UndoStep::Edit { .. } | UndoStep::RemoveHazard(_) => None,
         });
         commands.collect()
     }
@@ -38,14 +42,16 @@ impl Undo {
         self.commands().into_iter().find(|command| command.verb == Verb::Evict)
     }
 
-    /// The step that no command takes, as a sentence without its period.
+    /// The steps that no command takes, as sentences without the last period.
     pub(crate) fn edit(&self) -> Option<String> {
-        self.steps.iter().find_map(|step| match step {
+        let edits = self.steps.iter().filter_map(|step| match step {
             UndoStep::Edit { owner, values } => {
                 Some(format!("to finish the undo, edit {owner} in git, and deploy it with {}", format_values(values)))
             }
+            UndoStep::RemoveHazard(sentence) => Some(sentence.clone()),
             UndoStep::Run(_) => None,
-        })
+        });
+        edits.reduce(|first, next| format!("{first}; {next}"))
     }
 }
 
@@ -67,12 +73,25 @@ impl Situation<'_> {
         if let Some(restored) = &self.standing.restored {
             steps.extend(self.template_steps(&restored.values));
         }
+        // A replacement could get the dangerous value.
+        if let Some(sentence) = describe_kept(run.started.kept.iter().filter(|kept| self.still_has(run, kept))) {
+            steps.push(UndoStep::RemoveHazard(sentence));
+            steps.retain(|step| *step != self.step("rollback"));
+            steps.push(self.step_for(Purpose::Retry, "rollback"));
+            return steps;
+        }
+
         // No step takes an added value out of the template.
         let of_run = self.changes().by_run.as_ref().filter(|change| change.by != Author::Release);
         if of_run.is_none_or(|change| self.added_in_template(change).is_empty()) {
             steps.extend(self.eviction(&stuck));
         }
         steps
+    }
+
+    fn still_has(&self, run: &Run, kept: &KeptValue) -> bool {
+        let mut values = run.started.target.settings().filter(|value| value.slot == kept.slot);
+        values.any(|value| self.workload.template.gives(&value) || self.pods.iter().any(|pod| has_value(pod, &value)))
     }
 
     fn has_undone_only_a_repeat(&self, run: &Run) -> bool {

@@ -12,8 +12,8 @@ use crate::core::model::pod::{PodUid, PodView, has_older_template};
 use crate::core::model::resources::json_patch::replace_amount;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::{Run, Stage};
-use crate::core::record::run::cause::Cause;
+use crate::core::record::journal::Run;
+
 use crate::core::rollout::final_check::rollback::ChangedValues;
 
 pub(crate) struct StuckDeploy {
@@ -53,9 +53,7 @@ impl StuckDeploy {
 
     /// Set if the recorded request for a rollback begins with a write to the template.
     pub(crate) fn to_end(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Option<Self> {
-        let is_requested =
-            matches!(run.stage, Stage::RollingBack { cause: Cause::Requested { .. }, is_abort: false, .. });
-        Self::of_rollback(run, workload, pods).filter(|deploy| is_requested && deploy.is_writable)
+        Self::of_rollback(run, workload, pods).filter(|deploy| run.is_undoing_on_request() && deploy.is_writable)
     }
 
     pub(crate) fn spares(&self, pod: &PodView) -> bool {

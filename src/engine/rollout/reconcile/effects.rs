@@ -62,6 +62,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
                 }
                 Effect::Resize(resize) => self.send_resize(resize),
                 Effect::ReadBudgets => self.read_budgets(),
+                Effect::ReadHazards(query) => self.read_hazard_facts(*query, journal),
                 Effect::Evict(target) => {
                     self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
                 }

@@ -4,6 +4,7 @@
 //! no effect may precede its entry, and so are the reads of preemptions and of a workload whose record was deleted.
 
 mod effects;
+mod hazards;
 mod inputs;
 mod takeover;
 
@@ -16,6 +17,7 @@ use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
+use self::hazards::HazardAnswer;
 use self::takeover::with_takeover_details;
 use super::connected_clock::ConnectedClock;
 use super::debounce::Debounce;
@@ -32,6 +34,7 @@ use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::hazards::Readings;
 use crate::core::record::journal::Run;
 use crate::core::record::persist::PersistOutcome;
 use crate::core::record::run::outcome::StopReason;
@@ -88,6 +91,8 @@ enum Input {
     Persisted(PersistOutcome),
     Adopted(AdoptionResponse),
     Startup(trial::Response),
+    /// The facts of a decrease, and the workload if it was read again.
+    Hazards(Box<HazardAnswer>),
     /// The result of an API server health probe.
     Probe(Result<(), StoreError>),
     /// The record version at request time, and the record; `None` if unchanged.
@@ -112,6 +117,7 @@ struct ReconcileLoop<'a, S> {
     persist_outcome: Option<PersistOutcome>,
     adoption_outcome: Option<AdoptionResponse>,
     startup_response: Option<trial::Response>,
+    readings: Option<Readings>,
 
     pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.
@@ -186,10 +192,18 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
         let (measured, persist_outcome) =
             if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
         let adoption = state.adoption_outcome.take_if(|_| connected);
+        let readings = state.readings.take_if(|_| connected);
         let (changed, startup) = (changed.as_ref(), state.startup_response.take());
         let started = Instant::now();
-        let observed =
-            Observation { changed, measured, persist_outcome, adoption, startup, ..state.observation(responses) };
+        let observed = Observation {
+            changed,
+            measured,
+            persist_outcome,
+            adoption,
+            startup,
+            readings,
+            ..state.observation(responses)
+        };
         let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
@@ -238,6 +252,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             persist_outcome: None,
             adoption_outcome: None,
             startup_response: None,
+            readings: None,
             pdb_cache: PdbCache::new(),
             preemptions: None,
             renewal: PeriodicTask::at(lease.next_renewal()),

@@ -29,7 +29,7 @@ use crate::core::record::run::outcome::{Conclusion, StopReason};
 use crate::core::rollout::event::{Event, IneligiblePod, ResumedStep, Started};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::intent::{Declined, RunIntent};
-use crate::core::rollout::machine::Rollout;
+use crate::core::rollout::machine::{FACTS_LIFETIME, Rollout};
 use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal};
@@ -68,6 +68,14 @@ pub enum RunError {
     Stopped(StopReason),
 }
 
+/// A run whose first entries are recorded.
+struct Begun {
+    journal: Journal,
+    run: Run,
+    listing: PodListing,
+    is_resumed: bool,
+}
+
 impl<F: Into<EngineError>> From<F> for RunError {
     fn from(error: F) -> Self {
         Self::Engine(error.into())
@@ -104,7 +112,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         report: RunEventSink<'_>,
     ) -> Result<(RunResult, Option<HeldLease>), RunError> {
         let prepare = self.shutdown.within(STOP_GRACE, Box::pin(self.prepare(&mut request, &mut lease, report)));
-        let (mut journal, run, listing) = prepare.await.map_err(RunError::Stopped)??;
+        let Begun { mut journal, run, listing, is_resumed } = prepare.await.map_err(RunError::Stopped)??;
         let (was_held, eviction_targets) = (run.may_hold_workload(), run.eviction_targets());
         let delete_orphaned_requests = || {
             if let Some(evictor) = self.evictor.filter(|_| !eviction_targets.is_empty()) {
@@ -115,8 +123,10 @@ impl<S: Store + Sync> Runner<'_, S> {
         if run.is_rolling_back() {
             delete_orphaned_requests();
         }
+        let is_preflight_fresh = !is_resumed && request.read_at.is_some_and(|at| at.elapsed() < FACTS_LIFETIME);
         let rollout = Rollout::new(request.workload.reference.clone(), run, self.server_minor)
             .with_history(&journal.record)
+            .guarded(&request.hazards, is_preflight_fresh)
             .showing_figures(self.in_flight.is_none());
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
@@ -192,7 +202,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         request: &mut RunRequest,
         lease: &mut HeldLease,
         report: RunEventSink<'_>,
-    ) -> Result<(Journal, Run, PodListing), RunError> {
+    ) -> Result<Begun, RunError> {
         let (subject, operator) = (RecordOwner::of(&request.workload), &self.process.operator);
         let journal = match request.cached_record.take() {
             Some(stored) => Journal::from_stored(subject.clone(), stored, operator),
@@ -206,7 +216,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             }
             begun => begun,
         };
-        let (journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
+        let (mut journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
         let workload = &mut request.workload;
         // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
@@ -225,8 +235,9 @@ impl<S: Store + Sync> Runner<'_, S> {
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
         let started = self.started(&run, workload, &plan, resumed, is_rollback);
         report(self.clock.now(), &Event::Started(Box::new(started)));
-        Box::pin(self.end_stuck_deploy(&run, workload, &listing.pods, report)).await;
-        Ok((journal, run, listing))
+        Box::pin(self.end_stuck_deploy(&mut journal, workload, &listing.pods, report)).await;
+        let run = journal.record.active().cloned().unwrap_or(run);
+        Ok(Begun { journal, run, listing, is_resumed: resumed })
     }
 
     #[expect(clippy::result_large_err, reason = "called once or twice for each run")]
@@ -255,7 +266,8 @@ impl<S: Store + Sync> Runner<'_, S> {
             may_have_policy = self.may_have_pending_policy(&journal).await?;
             parent_lease = self.ensure_no_related_run(workload).await?;
         }
-        let (entries, resumed) = journal.record.with_resumed_entry(entries);
+        let (mut entries, resumed) = journal.record.with_resumed_entry(entries);
+        entries.extend(request.reconfirmation().filter(|_| resumed));
         if !entries.is_empty() {
             let write = self.write_first_entries(&mut journal, entries, lease, report);
             // If the write is abandoned, its outcome is unknown, but no pod was patched.

@@ -6,22 +6,33 @@ use crate::cluster::adopt::WriteOutcome;
 use crate::core::base::level::Level;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::Run;
+use crate::core::preflight::hazards::{Wanted, WritePath, kept_values};
+use crate::core::record::journal::Entry;
 use crate::core::rollout::adopt::AdoptionWrite;
 use crate::core::rollout::event::Event;
+use crate::core::rollout::undo::rollback_write;
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
+use crate::engine::hazards::{HazardReader, Subject};
+use crate::engine::journal::{AppendResult, Journal};
 use crate::store::Store;
 
 impl<S: Store + Sync> Runner<'_, S> {
     /// Restores the template, if that must precede the pods. After a failure, the rollback spares the new pods.
     pub(super) async fn end_stuck_deploy(
         &self,
-        run: &Run,
+        journal: &mut Journal,
         workload: &mut WorkloadView,
         pods: &[PodView],
         report: RunEventSink<'_>,
     ) {
-        let Some(deploy) = StuckDeploy::to_end(run, workload, pods) else { return };
+        let stuck = |journal: &Journal| StuckDeploy::to_end(journal.record.active()?, workload, pods);
+        if stuck(journal).is_none() {
+            return;
+        }
+        if !self.record_kept_values(journal, workload, pods).await {
+            return report(self.clock.now(), &not_restored("the values that must stay could not be recorded"));
+        }
+        let Some(deploy) = stuck(journal) else { return };
         let notice = match self.write_template(&deploy, workload).await {
             Ok(WriteOutcome::Done(_)) => Event::Notice {
                 level: Level::Warning,
@@ -41,6 +52,22 @@ impl<S: Store + Sync> Runner<'_, S> {
         {
             *workload = current;
         }
+    }
+
+    /// This write precedes the state machine, so its decreases are judged here. Returns whether it may go ahead.
+    async fn record_kept_values(&self, journal: &mut Journal, workload: &WorkloadView, pods: &[PodView]) -> bool {
+        let Some(run) = journal.record.active() else { return false };
+        let subject = Subject::new(workload, pods, &journal.record);
+        let replicas = subject.replicas();
+        let write = rollback_write(run, workload, &replicas);
+        let found = HazardReader { cluster: self.cluster, clock: self.clock }.find(&subject, &write, Wanted::ALL).await;
+
+        let values = kept_values(&found, WritePath::Undo { returns_to_run: false }, &write, &replicas);
+        if values.is_empty() {
+            return true;
+        }
+        let appended = journal.append(self.store, vec![Entry::ValuesKept { values }], self.clock.now(), |_| {}).await;
+        matches!(appended, Ok(AppendResult::Done))
     }
 
     async fn write_template(

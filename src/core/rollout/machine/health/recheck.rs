@@ -38,8 +38,19 @@ impl Rollout {
         let Some(message) = describe(&objecting(&unhealthy)) else {
             return Progress::Continue;
         };
+        self.refuse_to_keep(message, "; `adopt --allow-unhealthy` overrides this", observation, out)
+    }
+
+    /// Ends an adoption, and stops any other run. `advice` follows the message of an adoption.
+    pub(in crate::core::rollout::machine) fn refuse_to_keep(
+        &mut self,
+        message: String,
+        advice: &str,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
         if self.run.adoption.is_some() {
-            out.warn(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this"));
+            out.warn(format!("not adopted: {message}{advice}"));
             self.adopting.deferred_stop = Some(StopReason::Refused { message });
             return self.give_up_adoption(observation, out);
         }

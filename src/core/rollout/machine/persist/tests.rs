@@ -70,6 +70,7 @@ fn written(output: &ReconcileOutput) -> Vec<&'static str> {
         Effect::Record(entries) => Some(entries),
         Effect::Resize(_)
         | Effect::ReadBudgets
+        | Effect::ReadHazards(_)
         | Effect::Evict(_)
         | Effect::QueryMetrics(_)
         | Effect::Persist(_)

@@ -16,9 +16,9 @@ use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::pod::resize;
 use crate::core::model::pod::stalled_resize::settled_resources;
 use crate::core::model::pod::{PodView, QosClass};
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Slot};
 use crate::core::preflight::reversibility::can_lower_memory_limit;
-use crate::core::record::journal::{RecordedPod, Run};
+use crate::core::record::journal::{KeptValue, RecordedPod, Run};
 use crate::core::rollout::machine::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
@@ -90,8 +90,10 @@ pub(crate) fn desired_resources(
         let resources = match goal {
             PodGoal::Unchanged => spec,
             PodGoal::Target => spec.overlaid(baseline).overlaid(&target()),
-            PodGoal::Baseline if can_lower_memory_limit(view, name, server_minor) => spec.overlaid(baseline),
-            PodGoal::Baseline => with_memory_limit_of(&spec, spec.overlaid(baseline), view.qos),
+            PodGoal::Baseline if can_lower_memory_limit(view, name, server_minor) => {
+                restored(run, name, &spec, baseline)
+            }
+            PodGoal::Baseline => with_memory_limit_of(&spec, restored(run, name, &spec, baseline), view.qos),
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
@@ -113,6 +115,15 @@ pub(crate) fn desired_resources(
         (name.clone(), resources)
     };
     recorded.baseline.iter().map(container_values).collect()
+}
+
+/// The baseline, with the higher amounts of `spec` that the rollback keeps.
+fn restored(run: &Run, container: &str, spec: &Resources, baseline: &Resources) -> Resources {
+    let mut values = spec.overlaid(baseline);
+    for KeptValue { slot, .. } in run.started.kept.iter().filter(|kept| kept.slot.container == container) {
+        values.set(slot.key, values.get(slot.key).max(spec.get(slot.key)));
+    }
+    values
 }
 
 /// Keeps a higher memory limit of `spec`, and with it the request of a Guaranteed pod, whose class cannot change.
@@ -142,18 +153,27 @@ pub(crate) fn changes(desired: ContainerResources, view: &PodView) -> ContainerR
 }
 
 /// Describes the values that a completed restore has had to keep.
-pub(crate) fn kept_values(baseline: &ContainerResources, view: &PodView) -> Option<String> {
+pub(crate) fn kept_values(run: &Run, baseline: &ContainerResources, view: &PodView) -> Option<String> {
     let mut out = Vec::new();
+    let mut on_purpose = Vec::new();
     for (name, resources) in baseline {
         let spec =
             view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_zero_limits());
         for (key, value) in spec.changes_from(resources).present() {
+            if run.started.keeps(&Slot { container: name.clone(), key }) {
+                on_purpose.push(format!("container {name} keeps {key} {}", key.exact(value)));
+                continue;
+            }
             let why =
                 if resources.get(key).is_some() { "cannot be lowered" } else { "was added and cannot be removed" };
             out.push(format!("container {name} {key} {} {why} in place", key.exact(value)));
         }
     }
-    (!out.is_empty()).then(|| out.join("; ") + "; replace the pod")
+    if !out.is_empty() && on_purpose.is_empty() {
+        out.push("replace the pod".to_owned());
+    }
+    out.extend(on_purpose);
+    (!out.is_empty()).then(|| out.join("; "))
 }
 
 /// Whether resizing between the baseline and the target restarts a container.

@@ -3,6 +3,7 @@
 pub(crate) mod counts;
 pub(crate) mod desired;
 pub(crate) mod evictions;
+mod patch_order;
 pub(crate) mod patches;
 pub(crate) mod pod_reconciler;
 mod restart_limits;

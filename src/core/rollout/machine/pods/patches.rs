@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::counts::PodCounts;
 use super::desired::{changes, desired_resources};
+use super::patch_order;
 use super::restart_limits::RestartLimits;
 use super::state::{PodGoal, PodProgress, TrackedRunPod};
 use crate::core::base::time::ConnectedInstant;
@@ -55,6 +56,14 @@ pub(crate) struct PatchBlockers {
     pub permanent: Option<String>,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PatchLimits {
+    /// The limit on concurrent requests.
+    pub concurrency: usize,
+    /// The run's decreases are not judged yet.
+    pub holds_decreases: bool,
+}
+
 /// The patches to send now.
 #[derive(Debug, Default)]
 pub(crate) struct PatchBatch {
@@ -62,18 +71,18 @@ pub(crate) struct PatchBatch {
     pub blockers: PatchBlockers,
 }
 
-/// Selects the patches to send now. `concurrency` is the limit on concurrent requests.
+/// Selects the patches to send now.
 pub(crate) fn next_patches(
     run: &Run,
     pods: &BTreeMap<PodUid, TrackedRunPod>,
     counts: &PodCounts,
-    concurrency: usize,
+    limits: PatchLimits,
     server_minor: u32,
     observation: &Observation<'_>,
 ) -> PatchBatch {
     let mut out = PatchBatch::default();
     let policy = &run.started.policy;
-    let request_slots = concurrency.saturating_sub(counts.requests_in_flight);
+    let request_slots = limits.concurrency.saturating_sub(counts.requests_in_flight);
     let mut in_flight_slots = policy.max_in_flight.saturating_sub(counts.in_flight);
     let mut resends_left = counts.resends;
     if counts.needs_patch == 0 || request_slots == 0 || (in_flight_slots == 0 && resends_left == 0) {
@@ -101,6 +110,8 @@ pub(crate) fn next_patches(
         }
         let Some((view, recorded)) = observation.pods.get(uid).zip(run.pods.get(uid)) else { continue };
         let changes = changes(desired_resources(run, recorded, view, &pod.goal, server_minor), view);
+        let changes =
+            patch_order::next_part(run, pod, view, changes, limits.holds_decreases, observation.connected_now);
         if changes.is_empty() {
             continue;
         }
@@ -165,7 +176,7 @@ fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
 
 /// Whether these changes restart a container. A pending resize is admitted as a whole, so its other values count too,
 /// and reverting it restarts nothing.
-fn restarts_container(view: &PodView, changes: &ContainerResources) -> bool {
+pub(super) fn restarts_container(view: &PodView, changes: &ContainerResources) -> bool {
     view.containers.iter().any(|(name, container)| {
         let desired = changes.get(&**name).map_or(container.desired, |changes| container.desired.overlaid(changes));
         let current =

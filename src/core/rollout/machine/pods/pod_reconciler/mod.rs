@@ -190,6 +190,9 @@ impl PodReconciler<'_> {
     fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
         let progress = match self.workload {
             ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
+            ObservedWorkload::Present(_) if self.run.raised_by_hand(view).is_some() => {
+                PodProgress::Ineligible { temporary: false }
+            }
             // A superseded run already checked the pod's eligibility and recorded its baseline. The pod must still be
             // running: that run's rollback may have recorded a replacement that never started, and no kubelet would
             // resize such a pod.

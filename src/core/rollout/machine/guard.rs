@@ -1,0 +1,349 @@
+//! The hazards of a run that is under way, and its response to them.
+//!
+//! Facts that take requests are read when a process resumes a run, before each selection of pods, after the last step,
+//! before the values are kept, and before a requested rollback lowers anything. The template and the pods are watched
+//! anyway, so they are judged whenever they change.
+
+use std::time::Duration;
+
+use super::progress::Progress;
+use super::reconciler::{PendingOutput, Rollout};
+use crate::core::base::time::ConnectedInstant;
+use crate::core::model::pod::PodView;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::hazards::{
+    Facts, Hazard, HazardId, Readings, Response, Seen, Wanted, Write, WritePath, hazards, kept_values, warnings,
+    was_killed_since,
+};
+use crate::core::record::evidence::recheck::unhealthy_pods;
+use crate::core::record::journal::adoption::{Adoption, AdoptionState};
+use crate::core::record::journal::{Entry, Stage};
+use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::StopReason;
+use crate::core::rollout::effect::HazardQuery;
+use crate::core::rollout::machine::adopt::{NewPods, block_values};
+use crate::core::rollout::machine::reconciler::ProcessState;
+use crate::core::rollout::observation::Observation;
+use crate::core::rollout::undo::rollback_write;
+
+/// For how long the facts are not read again.
+pub(crate) const FACTS_LIFETIME: Duration = Duration::from_secs(2);
+
+/// What is about to be written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Checkpoint {
+    Step,
+    /// The run is about to call its values validated.
+    AfterSteps,
+    Keep,
+    Undo,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Reading {
+    #[default]
+    None,
+    Awaited(Checkpoint),
+    Received {
+        checkpoint: Checkpoint,
+        at: ConnectedInstant,
+        readings: Box<Readings>,
+    },
+}
+
+/// Kept in memory only.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Guard {
+    reading: Reading,
+    /// The last checkpoint that this process has passed, and when.
+    passed: Option<(Checkpoint, ConnectedInstant)>,
+    /// Each hazard gets one warning.
+    named: Vec<HazardId>,
+    /// What the requested rollback writes, once that is judged.
+    pub undo: Option<Write>,
+}
+
+impl Guard {
+    pub(super) fn receive(&mut self, observation: &Observation<'_>) {
+        if let (Reading::Awaited(checkpoint), Some(readings)) = (&self.reading, &observation.readings) {
+            let readings = Box::new(readings.clone());
+            self.reading = Reading::Received { checkpoint: *checkpoint, at: observation.connected_now, readings };
+        }
+    }
+
+    /// `None` until they have arrived.
+    fn take_readings(
+        &mut self,
+        wanted_for: Checkpoint,
+        write: &Write,
+        now: ConnectedInstant,
+        out: &mut PendingOutput,
+    ) -> Option<Readings> {
+        if matches!(self.reading, Reading::Awaited(_)) {
+            return None;
+        }
+        match std::mem::take(&mut self.reading) {
+            Reading::Received { checkpoint, at, readings }
+                if checkpoint == wanted_for && now.since(at) < FACTS_LIFETIME =>
+            {
+                Some(*readings)
+            }
+            Reading::None | Reading::Awaited(_) | Reading::Received { .. } if write.lowered.is_empty() => {
+                Some(Readings::default())
+            }
+            Reading::None | Reading::Awaited(_) | Reading::Received { .. } => {
+                self.reading = Reading::Awaited(wanted_for);
+                out.hazard_query = Some(wanted_for.query(write.clone()));
+                None
+            }
+        }
+    }
+
+    fn has_just_passed(&self, checkpoint: Checkpoint, now: ConnectedInstant) -> bool {
+        self.passed.is_some_and(|(passed, at)| {
+            let is_covered =
+                passed == checkpoint || (passed == Checkpoint::Step && checkpoint == Checkpoint::AfterSteps);
+            is_covered && now.since(at) < FACTS_LIFETIME
+        })
+    }
+}
+
+impl Checkpoint {
+    const fn query(self, write: Write) -> HazardQuery {
+        let wanted = match self {
+            Self::Step => Wanted::STEP,
+            Self::AfterSteps | Self::Keep => Wanted::HEAPS,
+            Self::Undo => Wanted::ALL,
+        };
+        HazardQuery { write, wanted, rereads_workload: matches!(self, Self::Step | Self::Keep) }
+    }
+}
+
+impl Rollout {
+    /// Makes the run judge its decreases. The user has seen the `named` hazards. `is_preflight_fresh` says that the
+    /// preflight of a new run has only just read the facts.
+    #[must_use]
+    pub(crate) fn guarded(mut self, named: &[Hazard], is_preflight_fresh: bool) -> Self {
+        let of_preflight = Reading::Received {
+            checkpoint: Checkpoint::Step,
+            at: ConnectedInstant::default(),
+            readings: Box::default(),
+        };
+        let reading = if is_preflight_fresh { of_preflight } else { Reading::None };
+        self.guard = Some(Guard { reading, named: named.iter().map(Hazard::id).collect(), ..Guard::default() });
+        self
+    }
+
+    /// Whether no patch may lower a value yet. An automatic rollback and an abort never wait.
+    pub(super) fn holds_decreases(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| {
+            if self.run.is_rolling_back() {
+                self.run.is_undoing_on_request() && guard.undo.is_none()
+            } else {
+                matches!(guard.reading, Reading::Awaited(_))
+            }
+        })
+    }
+
+    /// Judges the steps once in each process, because a resumed run may have selected pods that it has yet to patch.
+    pub(super) fn guard_first_patches(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let is_in_steps =
+            matches!(self.run.stage, Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. });
+        let is_first = self.guard.as_ref().is_some_and(|guard| guard.passed.is_none());
+        if is_in_steps && is_first { self.guard(Checkpoint::Step, observation, out) } else { Progress::Continue }
+    }
+
+    /// A template change that has begun is always completed, and the steps of an adoption are not interrupted.
+    pub(super) fn guard_keeping(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let has_begun =
+            self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
+        if has_begun || !matches!(self.adopting.new_pods, NewPods::Unchecked | NewPods::Passed) {
+            return Progress::Continue;
+        }
+        self.guard(Checkpoint::Keep, observation, out)
+    }
+
+    /// The plan of an adoption has a newer template than any observation.
+    pub(super) fn guard_plan(
+        &mut self,
+        plan: &Adoption,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let Some(workload) = observation.workload.view().filter(|_| self.guard.is_some() && !plan.is_undo) else {
+            return Progress::Continue;
+        };
+
+        let mut current = workload.clone();
+        current.template.extend(block_values(&plan.previous));
+        let write = self.write_at(Checkpoint::Keep, &current, observation);
+        let found = self.find_hazards(&write, &current, &Readings::default(), observation);
+        self.respond(&found, self.path_at(Checkpoint::Keep), observation, out)
+    }
+
+    /// Reads the facts, and responds to the hazards.
+    pub(super) fn guard(
+        &mut self,
+        checkpoint: Checkpoint,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let now = observation.connected_now;
+        let is_due =
+            self.guard.as_ref().is_some_and(|guard| guard.undo.is_none() && !guard.has_just_passed(checkpoint, now));
+        if !is_due {
+            return Progress::Continue;
+        }
+
+        let workload = observation.workload.view();
+        let write = workload.map(|workload| self.write_at(checkpoint, workload, observation)).unwrap_or_default();
+        let Some(readings) = self.guard.as_mut().and_then(|guard| guard.take_readings(checkpoint, &write, now, out))
+        else {
+            return Progress::Waiting;
+        };
+
+        let path = self.path_at(checkpoint);
+        let found =
+            workload.map(|workload| self.find_hazards(&write, workload, &readings, observation)).unwrap_or_default();
+        let progress = self.respond(&found, path, observation, out);
+        if checkpoint == Checkpoint::Undo {
+            self.keep_values(&found, &write, observation, out);
+        }
+        if let Some(guard) = &mut self.guard {
+            guard.passed = Some((checkpoint, now));
+        }
+        progress
+    }
+
+    /// Judges the steps by the template and the pods, if those have news.
+    pub(super) fn watch_for_hazards(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let has_passed = self.guard.as_ref().is_some_and(|guard| guard.passed.is_some());
+        let Some(workload) = observation.workload.view().filter(|_| has_passed && self.has_news(observation)) else {
+            return;
+        };
+
+        let write = self.write_at(Checkpoint::Step, workload, observation);
+        let found = self.find_hazards(&write, workload, &Readings::default(), observation);
+        let _ = self.respond(&found, WritePath::Continue, observation, out);
+    }
+
+    fn has_news(&self, observation: &Observation<'_>) -> bool {
+        let last_kill = self.run.started.confirmed.as_ref().map_or(Some(self.run.at), |confirmed| confirmed.last_kill);
+        let is_news = |pod: &PodView| was_killed_since(pod, last_kill) || self.run.raised_by_hand(pod).is_some();
+        observation
+            .changed
+            .is_none_or(|changed| changed.iter().filter_map(|uid| observation.pods.get(uid)).any(is_news))
+    }
+
+    fn write_at(&self, checkpoint: Checkpoint, workload: &WorkloadView, observation: &Observation<'_>) -> Write {
+        let replicas = replicas(workload, observation);
+        match checkpoint {
+            Checkpoint::Step | Checkpoint::AfterSteps => Write::of_steps(&self.run, &replicas),
+            Checkpoint::Keep => {
+                Write::new(&self.values_for_template(observation), [], std::slice::from_ref(&workload.template))
+            }
+            Checkpoint::Undo => rollback_write(&self.run, workload, &replicas),
+        }
+    }
+
+    /// The preflight has refused a denied value, and a run that has begun is not asked again.
+    fn path_at(&self, checkpoint: Checkpoint) -> WritePath {
+        let follows_rollback = self.history.runs.last().is_some_and(|run| run.outcome.cause().is_some());
+        match checkpoint {
+            Checkpoint::Step | Checkpoint::AfterSteps => WritePath::Continue,
+            Checkpoint::Keep if follows_rollback && self.run.started.task.is_adoption() => {
+                WritePath::DeployUndo { returns_to_run: false }
+            }
+            Checkpoint::Keep => WritePath::Keep,
+            Checkpoint::Undo => WritePath::Undo { returns_to_run: false },
+        }
+    }
+
+    fn find_hazards(
+        &self,
+        write: &Write,
+        workload: &WorkloadView,
+        readings: &Readings,
+        observation: &Observation<'_>,
+    ) -> Vec<Hazard> {
+        let mut runs = self.history.runs.clone();
+        runs.push(self.run.summary(self.run.started.run, observation.now));
+        // `adopt` and `rollback` have had a confirmation of their own.
+        let is_confirmed_run =
+            self.run.started.task.is_rollout() && self.run.first_ended.is_none() && !self.run.is_rolling_back();
+        let seen = is_confirmed_run.then(|| Seen::at_confirmation(&self.run));
+
+        let pods = &replicas(workload, observation);
+        let is_keeping = matches!(self.run.stage, Stage::Persisting { .. });
+        let rechecked = if is_keeping {
+            unhealthy_pods(&runs, &self.run.started.target, pods.iter().copied(), observation.now)
+        } else {
+            Vec::new()
+        };
+
+        let facts = Facts {
+            workload,
+            pods,
+            runs: &runs,
+            denied: &self.history.denied,
+            seen: seen.as_ref(),
+            rechecked: &rechecked,
+            readings,
+            now: observation.now,
+        };
+        hazards(write, &facts)
+    }
+
+    fn respond(
+        &mut self,
+        found: &[Hazard],
+        path: WritePath,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let first_with = |response| found.iter().rfind(|hazard| hazard.response(path) == response);
+
+        if let Some(hazard) = first_with(Response::RollBack) {
+            self.roll_back(Cause::UnsafeDecrease { message: hazard.to_string() }, observation, out);
+            return Progress::Changed;
+        }
+        if let Some(hazard) = first_with(Response::Stop) {
+            self.stop(StopReason::Refused { message: hazard.with_remedy() }, observation);
+            return Progress::Waiting;
+        }
+        if let Some(hazard) = first_with(Response::Refuse) {
+            return self.refuse_to_keep(hazard.with_remedy(), "", observation, out);
+        }
+
+        if let Some(guard) = &mut self.guard {
+            let unnamed = found.iter().filter(|hazard| !guard.named.contains(&hazard.id()));
+            for warning in warnings(unnamed, path) {
+                out.warn(warning);
+            }
+            let ids = found.iter().map(Hazard::id).filter(|id| !guard.named.contains(id)).collect::<Vec<_>>();
+            guard.named.extend(ids);
+        }
+        Progress::Continue
+    }
+
+    /// Records what the rollback must not lower, and lets it lower the rest.
+    fn keep_values(&mut self, found: &[Hazard], write: &Write, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let pods = observation.pods.values().collect::<Vec<_>>();
+        let values = kept_values(found, self.path_at(Checkpoint::Undo), write, &pods);
+        let mut write = write.clone();
+        if !values.is_empty() {
+            self.record(out, Entry::ValuesKept { values });
+            self.reconcile_pods(self.run.pods.keys().cloned().collect(), observation, out);
+            write.lowered_in_place =
+                write.lowered_in_place.settings().filter(|value| !self.run.started.keeps(&value.slot)).collect();
+        }
+
+        if let Some(guard) = &mut self.guard {
+            guard.undo = Some(write);
+        }
+    }
+}
+
+fn replicas<'a>(workload: &WorkloadView, observation: &Observation<'a>) -> Vec<&'a PodView> {
+    observation.pods.values().filter(|pod| workload.has_replica(pod)).collect()
+}
