@@ -183,14 +183,18 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         return Ok(CommandOutcome::Previewed.partial_if(checked.has_skipped));
     }
     if !question.map_or(Ok(args.waits_for_manifest()), |prompt| confirm(prompt, args.yes))? {
-        return Ok(CommandOutcome::NothingToDo.partial_if(checked.has_skipped));
+        return Ok(CommandOutcome::NothingToDo.partial_if(checked.has_skipped).incomplete_if(checked.keeps_values));
     }
     for session in &sessions {
         let own = checked.targets.iter().filter(|target| std::ptr::eq(target.session, session));
         session.start_hold_informers(own.map(|target| &target.adoptable.workload.reference));
     }
     let has_left_out = checked.has_skipped;
-    Ok(Box::pin(execute(args, checked, &outlooks, mode.output, &flags)).await?.partial_if(has_left_out))
+    let keeps_values = checked.keeps_values;
+    Ok(Box::pin(execute(args, checked, &outlooks, mode.output, &flags))
+        .await?
+        .partial_if(has_left_out)
+        .incomplete_if(keeps_values))
 }
 
 /// Holds the targets, runs the deploy command, and checks what that has left.
@@ -201,7 +205,7 @@ async fn execute(
     output: OutputFlag,
     flags: &ConnectionFlags,
 ) -> CommandResult<CommandOutcome> {
-    let Checked { targets, unchanged, restarted, expected, has_skipped } = checked;
+    let Checked { targets, unchanged, restarted, expected, has_skipped, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), output);
     let notes = SharedNotes::default();
@@ -329,7 +333,7 @@ async fn adopt(
         workload: adoptable.workload,
         read_at: None,
         cached_record: None,
-        hazards: Vec::new(),
+        hazards: adoptable.hazards,
         is_confirmed_at_prompt: false,
         intent: RunIntent::Adopt {
             options,

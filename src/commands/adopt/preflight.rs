@@ -41,6 +41,8 @@ pub(super) struct Checked<'a> {
     pub expected: BTreeMap<String, Expected>,
     /// A workload that is left out has values that its template lacks, or is still held.
     pub has_skipped: bool,
+    /// An undo leaves a higher value in a template.
+    pub keeps_values: bool,
 }
 
 impl<'a> Checked<'a> {
@@ -169,6 +171,7 @@ pub(super) async fn check_all<'a>(
         let label = label(args, session, &reference);
         match check {
             AdoptionCheck::Ready(adoptable) => {
+                checked.keeps_values |= adoptable.keeps_values;
                 let expected = Expected { values: adoptable.validated.values.clone(), role: Role::KeepsPods };
                 checked.expected.insert(label.clone(), expected);
                 checked.add(args, AdoptTarget { session, label, adoptable: *adoptable })?;
@@ -181,6 +184,10 @@ pub(super) async fn check_all<'a>(
                 warn_left_out(args, session, reason, &label);
                 checked.expected.insert(label.clone(), Expected { values, role: Role::AwaitsManifest });
                 checked.restarted.push(label);
+            }
+            AdoptionCheck::KeepsValues(reason) => {
+                warn_left_out(args, session, reason, &label);
+                checked.keeps_values = true;
             }
             AdoptionCheck::StillHeld => {
                 warn_still_held(args, session, std::slice::from_ref(&reference));

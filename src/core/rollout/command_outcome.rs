@@ -28,6 +28,11 @@ impl CommandOutcome {
         }
     }
 
+    /// For an undo that has left a higher value.
+    pub(crate) fn incomplete_if(self, keeps_values: bool) -> Self {
+        if keeps_values { Self::Reported(self.exit().max(Exit::RollbackIncomplete)) } else { self }
+    }
+
     pub(crate) fn partial_if(self, has_left_out: bool) -> Self {
         if has_left_out && self.exit() < Self::Partial.exit() { Self::Partial } else { self }
     }

@@ -1,6 +1,7 @@
 //! The adoption loop (read the state, get the next write from the core, perform it), and the gate that tells the deploy
 //! command when it may run.
 
+mod hazards;
 mod policies;
 pub(crate) mod preflight;
 

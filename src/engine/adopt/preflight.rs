@@ -13,6 +13,7 @@ use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
+use crate::core::preflight::hazards::{Evidence, describe_kept};
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::record::journal::Run;
 use crate::core::record::standing::Standing;
@@ -21,6 +22,7 @@ use crate::core::rollout::adopt::helm;
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::preflight as adoption;
 use crate::core::rollout::adopt::{Adoptable, AdoptionPlan, WorkloadSnapshot, dry_run_writes, plan_adoption};
+use crate::engine::hazards::Subject;
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// How a workload of `adopt` was selected.
@@ -40,6 +42,8 @@ pub enum AdoptionCheck {
         reason: Option<Hint>,
         lacks_values: bool,
     },
+    /// All that is left of its undo is to lower values that must stay, for this reason.
+    KeepsValues(String),
     /// It needs no new hold, but an earlier command has not ended its own, so a deploy may not reach the pods.
     StillHeld,
     /// It cannot be held for this reason, and the deploy finishes its undo all the same.
@@ -74,16 +78,27 @@ impl PreflightRunner<'_> {
             let reason = standing.last_lapse().map(|lapse| lapse.to_string().into());
             return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false });
         }
+        let subject = Subject::new(&workload, &pods, &record);
+        let hazards = Box::pin(self.adoption_hazards(subject, &standing, options.hold_timeout.is_some())).await;
+        let standing = standing.keeping(&hazards.kept);
+        if let Some(reason) =
+            describe_kept(&hazards.kept).filter(|_| standing.missing_from(&workload.template).is_empty())
+        {
+            return Ok(AdoptionCheck::KeepsValues(reason));
+        }
+
         let lacks_values = !standing.missing_from(&workload.template).is_empty();
         let is_deploy = options.hold_timeout.is_some() && options.verify_startup.is_none();
         let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
         let change = TemplateChange::new(&workload, &pods, &standing, &ContainerResources::new());
         let next_pod = self.require_next_pod(&workload, &change).await?;
-        let not_admitted = next_pod.objection.map(|objection| {
-            let error = PreflightError::NotAdmitted { workload: reference.clone(), objection, is_on_pods: true };
-            PreflightFailure::Refused(error)
+        let not_admitted = next_pod.objection.map(|objection| PreflightError::NotAdmitted {
+            workload: reference.clone(),
+            objection,
+            is_on_pods: true,
         });
-        let checked = match not_admitted {
+        let dangerous = hazards.refusal.as_ref().map(|hazard| PreflightError::of_hazard(reference, hazard));
+        let checked = match not_admitted.or(dangerous).map(PreflightFailure::Refused) {
             // The manifest would bring the values, whether the workload is held or not.
             Some(refusal) if options.hold_timeout.is_some() => return Err(refusal),
             Some(refusal) => Err(refusal),
@@ -92,7 +107,10 @@ impl PreflightRunner<'_> {
                 match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.add_warnings(next_pod.not_checked);
-                        adoptable.add_warnings(self.objection_to_undo(&workload, &change).await);
+                        if !hazards.all.iter().any(|hazard| matches!(hazard.evidence, Evidence::NotAdmitted(_))) {
+                            adoptable.add_warnings(self.objection_to_undo(&workload, &change).await);
+                        }
+                        adoptable.add_hazards(hazards.all, hazards.warnings, &hazards.kept);
                         self.check_template(adoptable, &pods, options).await
                     }
                     Err(error) => Err(PreflightFailure::Refused(error)),

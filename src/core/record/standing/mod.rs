@@ -68,6 +68,7 @@ use super::run::outcome::RunOutcome;
 use crate::core::model::pod::{PodView, has_older_template};
 use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::record::journal::KeptValue;
 use crate::core::record::standing::pod_only::PodOnlyValues;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 
@@ -205,6 +206,16 @@ impl Standing {
 
     fn is_restored(&self, value: &Setting) -> bool {
         self.restored.as_ref().is_some_and(|restored| restored.values.has(value))
+    }
+
+    /// Drops the restored values that an undo must not write.
+    #[must_use]
+    pub(crate) fn keeping(mut self, kept: &[KeptValue]) -> Self {
+        if let Some(restored) = &mut self.restored {
+            restored.values =
+                restored.values.settings().filter(|value| kept.iter().all(|kept| kept.slot != value.slot)).collect();
+        }
+        self
     }
 
     /// Drops these validated values.

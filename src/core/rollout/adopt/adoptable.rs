@@ -11,10 +11,11 @@ use crate::core::model::pod::PodView;
 use crate::core::model::workload::operator_owner::overwrite_risk;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::hazards::{Hazard, describe_kept};
 use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
 use crate::core::preflight::startup;
 use crate::core::record::evidence::recheck;
-use crate::core::record::journal::{Record, RunSummary};
+use crate::core::record::journal::{KeptValue, Record, RunSummary};
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::final_check::Live;
@@ -40,6 +41,10 @@ pub struct Adoptable {
     warnings: Vec<Warning>,
     /// What the requested startup check cannot cover.
     pub startup_gap: Option<Gap>,
+    /// Those that the warnings name.
+    pub hazards: Vec<Hazard>,
+    /// Its undo leaves a higher value in the template.
+    pub keeps_values: bool,
 }
 
 impl Adoptable {
@@ -94,7 +99,22 @@ impl Adoptable {
             warnings.extend(hold_warnings(&workload, target, pods).into_iter().map(Warning::Sentence));
         }
         warnings.extend(overwrite_risk(&workload).map(Warning::Predicate));
-        Ok(Self { workload, validated, runs, new_pods, warnings, startup_gap: None })
+        Ok(Self {
+            workload,
+            validated,
+            runs,
+            new_pods,
+            warnings,
+            startup_gap: None,
+            hazards: Vec::new(),
+            keeps_values: false,
+        })
+    }
+
+    pub(crate) fn add_hazards(&mut self, hazards: Vec<Hazard>, warnings: Vec<String>, kept: &[KeptValue]) {
+        self.hazards = hazards;
+        self.keeps_values = !kept.is_empty();
+        self.add_warnings(warnings.into_iter().chain(describe_kept(kept)));
     }
 
     pub(crate) fn add_warnings(&mut self, sentences: impl IntoIterator<Item = String>) {
