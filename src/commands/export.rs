@@ -16,6 +16,7 @@ use crate::cli::ui::streams::{print, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::recommendation::revision::Revision;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::{Delivery, RecommenderOptions};
@@ -203,7 +204,7 @@ async fn from_validated_run(args: &ExportArgs, workload: WorkloadRef, session: &
     let record = read_workload_record(session, &workload).await?.record;
     let present = WorkloadState::read(session, &workload, record, true).await?;
     let (recommendation, run) = present.recommendation()?;
-    present.warn_if_unhealthy();
+    Box::pin(present.warn_before_output(session, recommendation.containers(), &ContainerResources::new())).await;
     present.warn(present.workload.as_ref().and_then(WorkloadView::owner).as_deref().map(owner_advice));
     let (number, revision) = (run.started.run, &run.started.revision);
     let at = run.validated_at().unwrap_or(run.ended).strftime("%Y-%m-%d %H:%M:%SZ");

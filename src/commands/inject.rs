@@ -148,7 +148,7 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
             let live = session.cluster.manifest(&owner.workload).await?.unwrap_or_default();
             let live = serde_json::from_str::<serde_json::Value>(&live).unwrap_or_default();
             let applied = live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str();
-            recommendations.extend(standing_values(present, manifests, applied));
+            recommendations.extend(Box::pin(standing_values(session, present, manifests, applied)).await);
         }
     }
     if recommendations.is_empty() {
@@ -158,13 +158,15 @@ async fn validated_recommendations(manifests: &[&str], session: &Session) -> Com
 }
 
 /// The values that would stand once the manifests are released. `applied`: the manifest that was last applied.
-fn standing_values(
+async fn standing_values(
+    session: &Session,
     mut present: WorkloadState,
     manifests: &[&str],
     applied: Option<&str>,
 ) -> Option<LoadedRecommendation> {
     // As for a recommender's output, a sidecar that the manifest lacks is only a warning.
     let options = RecommenderOptions::default();
+    let mut in_manifests = ContainerResources::new();
     if let (Ok(own), Some(live)) = (recommendation_of(&present.reference, present.standing.values()), &present.workload)
     {
         let injection = [Injection { recommendation: &own, any_namespace: false, recommender_options: Some(&options) }];
@@ -172,10 +174,9 @@ fn standing_values(
             let changes = texts.iter().filter_map(|text| inject(text, &injection).ok()).flat_map(|done| done.changes);
             changes.map(|change| (change.container, change.before)).collect::<ContainerResources>()
         };
-        let (raises, old) = (
-            unseen_raises(&present.record, &replaced_in(manifests), own.containers()),
-            replaced_in(applied.as_slice()),
-        );
+        in_manifests = replaced_in(manifests);
+        let raises = unseen_raises(&present.record, &in_manifests, own.containers());
+        let old = replaced_in(applied.as_slice());
         let raises: ContainerResources = raises.settings().filter(|raise| !old.has(raise)).collect();
         if !raises.is_empty() {
             present.warn([format!("the manifest keeps {}, which no run has seen", format_values(&raises))]);
@@ -188,7 +189,7 @@ fn standing_values(
         present.warn(present.standing.notes());
         return None;
     };
-    present.warn_if_unhealthy();
+    present.warn_before_output(session, recommendation.containers(), &in_manifests).await;
     Some(LoadedRecommendation {
         comments: Vec::new(),
         recommendation,

@@ -13,6 +13,7 @@ use crate::cli::ui::streams::{print, write_stderr};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -215,7 +216,9 @@ async fn persist_request(
 ) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let (mut recommendation, run) = WorkloadState::read(session, reference, record, true).await?.recommendation()?;
+    let present = WorkloadState::read(session, reference, record, true).await?;
+    let (mut recommendation, run) = present.recommendation()?;
+    Box::pin(present.warn_before_output(session, recommendation.containers(), &ContainerResources::new())).await;
     drop_injected_sidecars(session, &mut recommendation).await?;
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());

@@ -11,12 +11,14 @@ use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::preflight::hazards::{Seen, Wanted, Write, WritePath, warnings};
 use crate::core::preflight::recommender;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::persist::drop_injected;
 use crate::core::record::standing::Standing;
 use crate::core::rollout::undo::Undo;
+use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::workflows::fitting::injected;
 
@@ -111,10 +113,38 @@ impl WorkloadState {
         warn(&warnings.into_iter().map(|warning| format!("{}: {warning}", self.reference)).collect::<Vec<_>>());
     }
 
-    /// The health recheck for commands that only print the values.
-    pub(crate) fn warn_if_unhealthy(&self) {
+    /// The health recheck and the hazards, for commands that only print the values. `source` has what they replace in a
+    /// manifest, if that is known.
+    pub(crate) async fn warn_before_output(
+        &self,
+        session: &Session,
+        values: &ContainerResources,
+        source: &ContainerResources,
+    ) {
         let unread = self.pods_error.as_ref().map(|error| format!("pod health was not rechecked: {error}"));
         self.warn(unread.or_else(|| recheck::describe(&self.unhealthy)));
+        self.warn(self.hazard_warnings(session, values, source, Wanted::ALL, &self.unhealthy).await);
+    }
+
+    /// For values that replace those of `source`, and later those of the template. `rechecked` are named anyway.
+    pub(crate) async fn hazard_warnings(
+        &self,
+        session: &Session,
+        values: &ContainerResources,
+        source: &ContainerResources,
+        wanted: Wanted,
+        rechecked: &[UnhealthyPod],
+    ) -> Vec<String> {
+        let Some(workload) = &self.workload else { return Vec::new() };
+        let mut values = values.clone();
+        values.retain(|name, _| workload.template.contains_key(name));
+        let mut replaced = workload.template.clone();
+        replaced.extend(source.clone());
+        let write = Write::new(&values, [], &[replaced, workload.template.clone()]);
+
+        let seen = Some(Seen::by_runs(&self.record.summaries(session.clock.now()), source, workload));
+        let subject = Subject { seen, rechecked, ..Subject::new(workload, &self.pods, &self.record) };
+        warnings(&session.preflight().hazard_reader().find(&subject, &write, wanted).await, WritePath::Output)
     }
 }
 

@@ -15,7 +15,7 @@ use super::progress::Tally;
 use super::review::Proposed;
 use super::selection::{reject_unhealthy, workload_label};
 use super::skipped::{self, Cause, Skipped};
-use super::{admission, refusal};
+use super::{admission, hazards, refusal};
 use crate::cli::session::read_concurrently;
 use crate::cli::ui::streams::{inform, warn, write_stderr};
 use crate::core::model::suggestion::hint;
@@ -356,6 +356,7 @@ async fn check_edit(
     if let Some(refusal) = Box::pin(blocks_branch(chooser, &item)).await? {
         return Ok(Err(refusal));
     }
+    Box::pin(hazards::warn(chooser.session, present, &item)).await;
     Ok(admission::check(chooser, present, item).await)
 }
 

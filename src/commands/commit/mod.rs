@@ -5,6 +5,7 @@ mod blocked;
 mod choice;
 mod declare;
 mod edits;
+mod hazards;
 mod history;
 mod next_steps;
 mod output;

@@ -17,10 +17,14 @@ use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Hint, Suggestion, command};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::preflight::hazards::{self, Wanted, Write, WritePath};
 use crate::core::record::lease::LeaseHolder;
+use crate::core::record::standing::Standing;
 use crate::engine::eviction::SurgePlan;
+use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
@@ -289,5 +293,19 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
     pods.retain(|pod| uids.contains(&pod.uid));
     let holder = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
     let record = stored.map(|stored| stored.record).unwrap_or_default();
-    replacements::warnings(workload, &record, &holder, &pods)
+    let mut warnings = replacements::warnings(workload, &record, &holder, &pods);
+    warnings.extend(Box::pin(hazard_warnings(session, Subject::new(workload, &pods, &record))).await);
+    warnings
+}
+
+/// The replacements of resized pods get the template's values, which may be lower.
+async fn hazard_warnings(session: &Session, subject: Subject<'_>) -> Vec<Hint> {
+    let Subject { workload, pods, record, .. } = subject;
+    let values = Standing::of(record, Some(workload), pods.iter()).pod_only.replacements(&ContainerResources::new());
+    let on_pods = pods.iter().map(|pod| pod.desired_of(values.keys())).collect::<Vec<_>>();
+
+    let found =
+        session.preflight().hazard_reader().find(&subject, &Write::new(&values, [], &on_pods), Wanted::ALL).await;
+    let warnings = hazards::warnings(&found, WritePath::Output).into_iter();
+    warnings.map(|warning| format!("For the replacement pods of {}: {warning}.", workload.reference).into()).collect()
 }
