@@ -16,6 +16,7 @@ mod evict;
 mod export;
 mod first_steps;
 mod fleet;
+mod hazards;
 mod journey;
 mod kinds;
 mod late_crash;

@@ -1,0 +1,49 @@
+//! Others change a workload while its values go down.
+
+use insta::assert_snapshot;
+
+use super::cluster::{CPU, MEMORY_LIMIT, web};
+use super::journey::Journey;
+
+fn java_options(heap: &str) -> String {
+    format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: jvm, namespace: shop}}\ndata: {{JAVA_TOOL_OPTIONS: -Xmx{heap}}}\n"
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hotfix_stops_a_run_until_a_person_confirms_the_cut() {
+    let mut journey = Journey::start(&[web()]).await;
+    journey.kapr("rollout deploy/web --limits=memory=100Mi --steps=1,100% --timeout=30s --yes", 5).await;
+
+    journey.apply("A colleague deploys a limit of 256Mi.", &web().replace("128Mi", "256Mi")).await;
+    journey.kapr("resume deploy/web --yes", 7).await;
+    assert_eq!(journey.pods("web", MEMORY_LIMIT), ["256Mi"; 3]);
+
+    journey.kapr("resume deploy/web", 0).await;
+    assert_eq!(journey.pods("web", MEMORY_LIMIT), ["100Mi"; 3]);
+    assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undo_keeps_a_limit_until_the_heap_fits_again() {
+    let java = web().replace("image: app:1", "image: app:1\n        envFrom: [{configMapRef: {name: jvm}}]");
+    let mut journey = Journey::start(&[java_options("64m"), java]).await;
+    journey
+        .kapr("rollout deploy/web --limits=memory=512Mi --requests=cpu=50m --steps=100% --persist=adopt --yes", 0)
+        .await;
+
+    journey.apply("The team uses the room for a heap of 300Mi.", &java_options("300m")).await;
+    journey.kapr("rollback deploy/web", 4).await;
+    assert_eq!(journey.pods("web", CPU), ["100m"; 3]);
+    assert_eq!(journey.pods("web", MEMORY_LIMIT), ["512Mi"; 3]);
+    assert_eq!(journey.template("web", MEMORY_LIMIT), "512Mi");
+    journey.kapr("status deploy/web", 0).await;
+
+    journey.apply("The team takes the heap back.", &java_options("64m")).await;
+    journey.kapr("rollback deploy/web --yes", 0).await;
+    journey.kapr("adopt deploy/web --yes", 0).await;
+    assert_eq!(journey.pods("web", MEMORY_LIMIT), ["128Mi"; 3]);
+    assert_eq!(journey.template("web", MEMORY_LIMIT), "128Mi");
+    assert_snapshot!(journey.transcript());
+}
