@@ -161,6 +161,7 @@ fn started_rollout(count: usize) -> Rollout {
         limits_fit_usage: false,
         confirmed: None,
         kept: Vec::new(),
+        replaced_queries: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

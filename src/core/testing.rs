@@ -98,6 +98,7 @@ pub(crate) fn run_started() -> RunStarted {
         limits_fit_usage: false,
         confirmed: None,
         kept: Vec::new(),
+        replaced_queries: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -70,6 +70,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         limits_fit_usage: false,
         confirmed: None,
         kept: Vec::new(),
+        replaced_queries: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

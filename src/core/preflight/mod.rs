@@ -391,6 +391,7 @@ impl PreflightReport {
             limits_fit_usage: self.limits_fit_usage(spec),
             confirmed: Some(self.confirmed.clone()),
             kept: Vec::new(),
+            replaced_queries: Vec::new(),
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

@@ -38,7 +38,10 @@ pub fn first_entries(
     start: &RunStarted,
 ) -> Result<Vec<Entry>, PreflightError> {
     let supersedes = match decide_start(record, &start.revision) {
-        StartDecision::Resume(_) => return Ok(Vec::new()),
+        StartDecision::Resume(run) => {
+            let corrected = run.corrected_queries(&start.policy.analysis);
+            return Ok(Vec::from_iter(corrected.map(|queries| Entry::QueriesCorrected { queries: queries.to_vec() })));
+        }
         StartDecision::Denied(denial) => return Err(denied_error(denial, workload, &start.revision, &start.target)),
         StartDecision::Supersede(run) => Some(run.started.run),
         StartDecision::Start => None,

@@ -266,6 +266,7 @@ mod tests {
             limits_fit_usage: false,
             confirmed: None,
             kept: Vec::new(),
+            replaced_queries: Vec::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,

@@ -324,6 +324,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         limits_fit_usage: false,
         confirmed: None,
         kept: Vec::new(),
+        replaced_queries: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -15,6 +15,15 @@ use crate::core::analysis::series::selector::SeriesSelector;
 
 pub(crate) const NAME: &str = "promql";
 
+pub(crate) fn evaluator_name(query: &str) -> String {
+    format!("{NAME}:{query}")
+}
+
+/// Whether this evaluator is that of a custom query.
+pub(crate) fn is_custom(evaluator: &str) -> bool {
+    evaluator.strip_prefix(NAME).is_some_and(|rest| rest.starts_with(':'))
+}
+
 struct Promql {
     check: PromqlCheck,
     rules: EvaluatorRules,
@@ -37,7 +46,7 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
 
 impl Evaluator for Promql {
     fn name(&self) -> String {
-        format!("{NAME}:{}{}", self.check.name, if self.rules.below { ":below" } else { "" })
+        evaluator_name(&self.check.name) + if self.rules.below { ":below" } else { "" }
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {

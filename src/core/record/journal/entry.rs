@@ -11,6 +11,7 @@ use super::rescue::{OomKill, Rescue};
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::measurement::gate::ServerTiming;
+use crate::core::analysis::policy::PromqlCheck;
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::pod_health::Restarts;
@@ -146,6 +147,10 @@ pub enum Entry {
     ValuesKept {
         values: Vec<KeptValue>,
     },
+    /// The run goes on with these custom queries.
+    QueriesCorrected {
+        queries: Vec<PromqlCheck>,
+    },
     /// A process resumed the run. Clears any supersede request meant for the previous process.
     Resumed,
     /// The process stopped, and the run is unfinished.
@@ -254,6 +259,9 @@ pub struct RunStarted {
     /// What its last rollback has left as it is.
     #[serde(default, rename = "keptValues", skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<KeptValue>,
+    /// The custom queries that it had before a correction, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced_queries: Vec<PromqlCheck>,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
@@ -361,6 +369,7 @@ impl Entry {
             Self::EditsUndone(_) => "editsUndone",
             Self::Reconfirmed { .. } => "reconfirmed",
             Self::ValuesKept { .. } => "valuesKept",
+            Self::QueriesCorrected { .. } => "queriesCorrected",
             Self::Resumed => "resumed",
             Self::Stopped(_) => "stopped",
             Self::Ended { .. } => "ended",

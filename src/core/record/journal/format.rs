@@ -36,6 +36,9 @@ const PREPARATION_SCHEMA: u32 = 12;
 /// The first format with the responses to hazards. An older reader would lower a value that a rollback has kept.
 const HAZARD_SCHEMA: u32 = 13;
 
+/// The first format in which a run can get a corrected custom query.
+const CORRECTED_QUERY_SCHEMA: u32 = 14;
+
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
     let analysis = &policy.analysis;
@@ -91,6 +94,9 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::QueriesCorrected { .. }) {
+            return CORRECTED_QUERY_SCHEMA;
+        }
         if self.responds_to_hazard() {
             return HAZARD_SCHEMA;
         }

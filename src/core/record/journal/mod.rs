@@ -31,6 +31,7 @@
 //! | `resumed` | a process resumes the run; clears takeover requests | unchanged |
 //! | `reconfirmed` | a person confirms a run again, after someone has raised a value in the template | unchanged |
 //! | `valuesKept` | a rollback finds that lowering a value is dangerous, before it lowers any | unchanged |
+//! | `queriesCorrected` | a repeated `rollout` has other custom queries of the same names | unchanged |
 //! | `wish` | another process asks the lease holder to make way for its revision | unchanged |
 //! | `allowed` | `allow` removes a revision from the deny-list | unchanged |
 //! | `ended` | the run has an outcome; in a rollback, once no lost patch can still apply | Ended |
@@ -43,6 +44,7 @@ mod format;
 mod generations;
 mod persistence;
 mod pod;
+mod queries;
 mod rescue;
 mod run;
 mod settings;
@@ -84,7 +86,7 @@ use crate::core::model::resources::ContainerResources;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 13;
+pub const SCHEMA: u32 = 14;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -256,6 +258,7 @@ impl Record {
             limits_fit_usage: false,
             confirmed: None,
             kept: Vec::new(),
+            replaced_queries: Vec::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
@@ -338,6 +341,7 @@ impl Record {
             | Entry::EditsUndone(_)
             | Entry::Reconfirmed { .. }
             | Entry::ValuesKept { .. }
+            | Entry::QueriesCorrected { .. }
             | Entry::Resumed
             | Entry::Stopped(_)
             | Entry::Ended { .. }) => {

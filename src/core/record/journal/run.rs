@@ -250,6 +250,7 @@ impl Run {
             Entry::EditsUndone(replaced) => self.undo_edits(replaced),
             Entry::Reconfirmed { template } => self.confirm_template(template, at),
             Entry::ValuesKept { values } => self.started.kept.extend(values),
+            Entry::QueriesCorrected { queries } => self.correct_queries(queries),
             Entry::Resumed => self.resume(at),
             Entry::Stopped(reason) => self.stop(reason, at),
             Entry::Ended { ending, not_restored, preempted } => self.end(ending, not_restored, preempted, at),

@@ -38,6 +38,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         limits_fit_usage: false,
         confirmed: None,
         kept: Vec::new(),
+        replaced_queries: Vec::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

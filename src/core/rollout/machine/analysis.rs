@@ -8,6 +8,7 @@ use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
 use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, WindowKind, evaluators};
+use crate::core::analysis::evaluators::promql;
 use crate::core::analysis::measurement::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::measurement::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
@@ -214,6 +215,9 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
                     AnalysisStep::Fail(Cause::Inconclusive { evaluator, message, cause_unknown: false })
                 }
                 OnInconclusive::Hold => {
+                    if promql::is_custom(&evaluator) {
+                        out.warn("`resume` keeps the custom query; to correct it, repeat the `rollout` with a query of the same name");
+                    }
                     let lacks_load = progress.state.lacks_only_load();
                     AnalysisStep::Stop(StopReason::Inconclusive { evaluator, message, lacks_load })
                 }

@@ -119,6 +119,7 @@ impl FakeCluster {
             limits_fit_usage: false,
             confirmed: None,
             kept: Vec::new(),
+            replaced_queries: Vec::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,
