@@ -24,7 +24,7 @@ pub struct AnalysisFlags {
     /// metrics. Add a threshold after a colon, such as memory-headroom:0.9 or latency:250ms.
     #[arg(long, value_name = "NAMES", add = clap_complete::ArgValueCandidates::new(crate::cli::args::candidates::evaluators), value_delimiter = ',')]
     pub analyze: Option<Vec<EvaluatorSpec>>,
-    /// Custom query that fails above or below a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
+    /// Add a custom query that fails above or below a value: NAME>VALUE=QUERY or NAME<VALUE=QUERY
     #[arg(long, value_name = "NAME>VALUE=QUERY", value_parser = parse_promql)]
     pub promql: Vec<PromqlCheck>,
     /// Length of the measurement window [default: 5m]
@@ -102,14 +102,8 @@ fn parse_promql(text: &str) -> Result<PromqlCheck, String> {
 impl AnalysisFlags {
     /// `None` if no flag was given.
     pub fn patch(&self) -> Option<AnalysisPatch> {
-        let mut evaluators = self.analyze.clone();
-        let has_promql = !self.promql.is_empty();
-        // `--promql` implies the promql evaluator.
-        if has_promql && !evaluators.iter().flatten().any(|selected| selected.name == "promql") {
-            evaluators.get_or_insert_default().push(EvaluatorSpec { name: "promql".to_owned(), threshold: None });
-        }
         let patch = AnalysisPatch {
-            evaluators,
+            evaluators: self.analyze.clone(),
             lookback: self.lookback,
             collection_lag: self.collection_lag,
             threshold: self.threshold,
@@ -120,7 +114,8 @@ impl AnalysisFlags {
             looks: self.looks,
             on_inconclusive: self.on_inconclusive,
             analysis_timeout: self.analysis_timeout,
-            promql: has_promql.then(|| self.promql.clone()),
+            promql: None,
+            added_queries: self.promql.clone(),
             prometheus: self.prometheus.source(),
         };
         (patch != AnalysisPatch::default()).then_some(patch)

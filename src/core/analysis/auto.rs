@@ -41,7 +41,7 @@ pub(crate) struct Candidate {
 impl Candidate {
     /// Usage above a memory request harms a pod only under node pressure, so it is a warning of preflight and fails no
     /// step.
-    fn is_advisory(&self) -> bool {
+    pub(super) fn is_advisory(&self) -> bool {
         self.lowered_key == Some(ResourceKey::RequestsMemory)
     }
 }

@@ -59,6 +59,7 @@ pub enum GapReason {
     NeedsMemoryShortage,
     NoNodeForTrial,
     NoRoomForTrial,
+    NotRequested,
     Other(String),
 }
 
@@ -84,6 +85,7 @@ impl fmt::Display for GapReason {
             Self::NeedsMemoryShortage => "a memory request has an effect only once its node runs short of memory",
             Self::NoNodeForTrial => "its anti-affinity, host ports or node selection leave no node for a trial pod",
             Self::NoRoomForTrial => "no node has room for a trial pod",
+Self::NotRequested => "not requested",
             Self::Other(text) => text,
         })
     }
@@ -155,6 +157,9 @@ impl Gap {
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.check {
+            _ if self.reason == GapReason::NotRequested => {
+                write!(f, "not checked: {} ({})", self.subject.0.join(", "), self.reason)
+            }
             _ if !self.subject.is_empty() => write!(f, "cannot check {}: {}", self.subject, self.reason),
             OptionalCheck::Metrics => write!(f, "cannot check metrics: {}", self.reason),
             OptionalCheck::Startup => write!(f, "cannot check startup: {}", self.reason),

@@ -9,12 +9,14 @@
 
 pub(crate) mod auto;
 pub mod caveat;
+pub(crate) mod choice;
 pub mod evaluator;
 pub(crate) mod evaluators;
 pub(crate) mod http;
 pub mod measurement;
 pub mod policy;
 pub(crate) mod preflight;
+pub mod query_trial;
 pub mod series;
 pub mod source;
 pub mod state;

@@ -76,6 +76,12 @@ pub enum EvaluatorSpecError {
     Auto,
 }
 
+impl EvaluatorSpec {
+    pub(crate) fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), threshold: None }
+    }
+}
+
 impl FromStr for EvaluatorSpec {
     type Err = EvaluatorSpecError;
 
@@ -245,6 +251,11 @@ impl AnalysisPolicy {
         self.evaluators.iter().any(|spec| spec.name == evaluator)
     }
 
+    /// Whether the user has listed the evaluators. Custom queries alone are no such list, because they add to other checks.
+    pub(crate) fn has_explicit_list(&self) -> bool {
+        self.evaluators.iter().any(|spec| spec.name != promql::NAME)
+    }
+
     pub(crate) fn has_chosen(&self, evaluator: &str) -> bool {
         self.chosen.evaluators.iter().any(|name| name == evaluator)
     }
@@ -337,6 +348,9 @@ pub struct AnalysisPatch {
     #[serde(with = "duration_text::option")]
     pub analysis_timeout: Option<Duration>,
     pub promql: Option<Vec<PromqlCheck>>,
+    /// Those of `--promql`. They select their evaluator, and replace only the queries of the same name.
+    #[serde(skip)]
+    pub added_queries: Vec<PromqlCheck>,
     /// Replaced as a whole, because connection settings from two layers cannot be mixed.
     pub prometheus: Option<PrometheusSource>,
 }
@@ -344,8 +358,17 @@ pub struct AnalysisPatch {
 impl AnalysisPatch {
     /// Applies this patch to `policy`.
     pub(crate) fn apply_to(&self, policy: AnalysisPolicy) -> AnalysisPolicy {
+        let mut evaluators = self.evaluators.clone().unwrap_or(policy.evaluators);
+        if !self.added_queries.is_empty() && evaluators.iter().all(|spec| spec.name != promql::NAME) {
+            evaluators.push(EvaluatorSpec::named(promql::NAME));
+        }
+
+        let mut queries = self.promql.clone().unwrap_or(policy.promql);
+        queries.retain(|query| self.added_queries.iter().all(|added| added.name != query.name));
+        queries.extend(self.added_queries.iter().cloned());
+
         AnalysisPolicy {
-            evaluators: self.evaluators.clone().unwrap_or(policy.evaluators),
+            evaluators,
             lookback: self.lookback.unwrap_or(policy.lookback),
             collection_lag: self.collection_lag.unwrap_or(policy.collection_lag),
             threshold: self.threshold.unwrap_or(policy.threshold),
@@ -356,7 +379,7 @@ impl AnalysisPatch {
             looks: self.looks.unwrap_or(policy.looks),
             on_inconclusive: self.on_inconclusive.unwrap_or(policy.on_inconclusive),
             analysis_timeout: self.analysis_timeout.unwrap_or(policy.analysis_timeout),
-            promql: self.promql.clone().unwrap_or(policy.promql),
+            promql: queries,
             prometheus: self.prometheus.clone().unwrap_or(policy.prometheus),
             http_metrics: policy.http_metrics,
             chosen: policy.chosen,

@@ -7,7 +7,8 @@ use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::caveat::Gap;
-use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
+use crate::core::analysis::choice::{Choice, choose};
+use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
 use crate::core::analysis::usage::UsageRisk;
 use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -54,7 +55,13 @@ impl PreflightReport {
     /// The settings that the run will have, and what it cannot check.
     pub(crate) fn effective_checks(&self, spec: &RunSpec) -> (Policy, &[Gap]) {
         match self.start_decision(spec) {
-            StartDecision::Resume(run) => (run.started.policy.clone(), &run.started.not_checked),
+            StartDecision::Resume(run) => {
+                let mut policy = run.started.policy.clone();
+                if let Some(queries) = self.corrected_queries(spec) {
+                    policy.analysis.promql = queries.to_vec();
+                }
+                (policy, &run.started.not_checked)
+            }
             StartDecision::Start | StartDecision::Supersede(_) | StartDecision::Denied(_) => {
                 (self.policy(spec), &self.not_checked)
             }
@@ -77,7 +84,7 @@ impl PreflightReport {
             return self.resolved_analysis.clone().unwrap_or(requested);
         };
         let recorded = &run.started.policy.analysis;
-        let is_chosen = requested.selects(auto::NAME) || (spec.policy.verify && !requested.is_enabled());
+        let is_chosen = requested.selects(auto::NAME) || (spec.policy.verify && !requested.has_explicit_list());
         if is_chosen && recorded.is_enabled() {
             requested.evaluators.clone_from(&recorded.evaluators);
         }
@@ -161,14 +168,33 @@ impl PreflightReport {
         self.lowered_values(spec).iter().any(|key| key.is_limit()) || self.safety.startup_warning.is_some()
     }
 
-    /// Under `--verify`. A request has no effect until its node is full, so more windows would show nothing new.
+    /// The analysis of a new run, before Prometheus is asked. An urgent run has no time for that of `--verify`.
+    pub(crate) fn choice(&self, spec: &RunSpec) -> Choice {
+        choose(&spec.policy.analysis, spec.policy.verify && !self.is_urgent(), &self.lowered_values(spec))
+    }
+
+    /// The queries that replace those of the run that this command resumes.
+    pub(crate) fn corrected_queries<'a>(&self, spec: &'a RunSpec) -> Option<&'a [PromqlCheck]> {
+        let StartDecision::Resume(run) = self.start_decision(spec) else { return None };
+        run.corrected_queries(&spec.policy.analysis)
+    }
+
+    /// Whether this command resumes a run, and has settings that the run will not take.
+    pub(crate) fn has_ignored_settings(&self, spec: &RunSpec) -> bool {
+        self.is_resumed(spec) && self.effective_checks(spec).0 != self.policy(spec).for_record()
+    }
+
+    /// Under `--verify`. A request has no effect until its node is full, so more windows would show nothing new. A custom
+    /// query judges every step, as it does alone.
     pub(crate) fn skips_middle_steps(&self, spec: &RunSpec) -> bool {
-        self.lowered_values(spec).iter().all(|key| !key.is_limit()) && spec.policy.steps == Steps::default()
+        spec.policy.analysis.promql.is_empty()
+            && self.lowered_values(spec).iter().all(|key| !key.is_limit())
+            && spec.policy.steps == Steps::default()
     }
 
     pub(crate) fn min_verified_duration(&self, spec: &RunSpec) -> Duration {
         let mut policy = self.policy(spec);
-        policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
+        policy.analysis.evaluators = vec![EvaluatorSpec::named(auto::NAME)];
         policy.analysis.chosen.skips_middle_steps = self.skips_middle_steps(spec);
         self.plan.min_duration(&policy)
     }

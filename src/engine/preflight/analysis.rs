@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use super::PreflightRunner;
 use crate::core::analysis::auto::{self, Availability};
 use crate::core::analysis::caveat::GapReason;
+use crate::core::analysis::choice::Strictness;
 use crate::core::analysis::evaluator::{evaluators, reads_container_metrics};
 use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::http::HttpSource;
@@ -26,15 +27,6 @@ use crate::core::model::pod::PodView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, Prometheus, detect, discover};
-
-/// Who asked for `auto`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Strictness {
-    /// `--analyze`, which must cover the change.
-    Required,
-    /// `--verify`, which takes what is possible.
-    BestEffort,
-}
 
 impl Strictness {
     fn availability(self, checked: Result<MetricsPreflight, GapReason>) -> Availability {
@@ -238,7 +230,7 @@ fn merge_result(checked: &MetricsPreflight, timing: &mut ServerTiming, report: &
 }
 
 /// The pods that need metrics: all eligible ones, since each will be a canary or a control.
-fn expected_pods(report: &PreflightReport, spec: &RunSpec, pods: Vec<PodView>) -> ExpectedPods {
+pub(super) fn expected_pods(report: &PreflightReport, spec: &RunSpec, pods: Vec<PodView>) -> ExpectedPods {
     let eligible = report.plan.eligible().map(|(pod, _)| &pod.uid).collect::<BTreeSet<_>>();
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
     let (workload, target) = (&report.workload.reference, spec.recommendation.containers());

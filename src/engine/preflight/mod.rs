@@ -1,6 +1,7 @@
 //! Preflight: reads what `core::preflight` needs to decide whether a run may start. Each object is read once.
 
 mod analysis;
+mod choice;
 mod dry_runs;
 mod hazards;
 mod next_pod;
@@ -17,7 +18,6 @@ pub(crate) use self::permissions::run_permissions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::analysis::Strictness;
 use super::{EngineError, Journal};
 use crate::clock::Clock;
 use crate::cluster::client::connection::Connection;
@@ -32,7 +32,7 @@ use crate::cluster::resources::namespaces;
 use crate::cluster::resources::node_autoscalers;
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle};
-use crate::core::analysis::auto;
+
 use crate::core::eviction::mode::Mode;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
@@ -361,24 +361,17 @@ impl PreflightRunner<'_> {
         preflight.next_pod = self.check_next_pod(preflight, spec, &pods).await?;
         // A resumed run keeps the checks that it started with.
         if preflight.is_resumed(spec) {
-            return Ok(());
+            return Box::pin(self.try_corrected_queries(preflight, spec, pods)).await;
         }
+
         if spec.policy.verify_startup == Some(StartupMode::Pod) {
             let (doubt, standby) = self.trial_caveats(&preflight.workload, &pods).await?;
             preflight.input_warnings.extend(doubt);
             preflight.not_checked.extend(standby);
         }
+        Box::pin(self.choose_analysis(preflight, spec, &pods, is_run)).await?;
         if spec.policy.verify && !preflight.is_urgent() {
-            Box::pin(self.choose_checks(preflight, spec, &pods)).await?;
-        }
-        if spec.policy.analysis.is_enabled() {
-            match Box::pin(self.check_analysis(preflight, spec, pods, Strictness::Required)).await {
-                // The run may reach a Prometheus that a plan cannot.
-                Err(error) if !is_run && !spec.policy.analysis.selects(auto::NAME) => {
-                    preflight.input_warnings.push(format!("a rollout from here would be refused: {error}"));
-                }
-                checked => preflight.analysis_check = checked,
-            }
+            Box::pin(self.choose_startup_check(preflight, spec, &pods)).await?;
         }
         Ok(())
     }

@@ -1,40 +1,26 @@
-//! `--verify`: adds the checks that suit the change, and notes why the others are impossible.
-//!
-//! - `--verify` refuses a workload if its Prometheus fails, an analysis setting cannot work, or a check in the plan has
-//!   become impossible.
-//! - It lists throttling as not checked for idle pods.
-//! - If the pods already have the values, `--verify` checks only those that an aborted run left.
+//! The startup check of `--verify`: adds a trial pod if the change needs one, or notes why there can be none.
 
-use super::analysis::Strictness;
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::pod_config;
-use crate::core::analysis::auto;
+
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
-use crate::core::analysis::policy::EvaluatorSpec;
+
 use crate::core::model::pod::PodView;
 use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
-use crate::core::preflight::error::PreflightError;
+
 use crate::core::preflight::startup::{TrialContext, standby_gap};
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::startup::StartupMode;
 
 impl PreflightRunner<'_> {
-    /// Chooses each check that `spec` does not set itself.
-    pub(super) async fn choose_checks(
+    /// Adds the startup check, unless `spec` sets it itself.
+    pub(super) async fn choose_startup_check(
         &self,
         report: &mut PreflightReport,
         spec: &RunSpec,
         pods: &[PodView],
     ) -> Result<(), PreflightFailure> {
-        let lowered = report.lowered_values(spec);
-        if !spec.policy.analysis.is_enabled() && !lowered.is_empty() {
-            self.choose_analysis(report, spec, pods).await;
-            let skips_middle_steps = report.skips_middle_steps(spec);
-            if let Some(analysis) = &mut report.resolved_analysis {
-                analysis.chosen.skips_middle_steps = skips_middle_steps;
-            }
-        }
         if spec.policy.verify_startup.is_none() && report.needs_trial(spec) {
             report.safety.startup_warning = None;
             match self.check_trial(report, spec, pods).await? {
@@ -46,19 +32,6 @@ impl PreflightRunner<'_> {
             }
         }
         Ok(())
-    }
-
-    async fn choose_analysis(&self, report: &mut PreflightReport, spec: &RunSpec, pods: &[PodView]) {
-        let mut spec = spec.clone();
-        spec.policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
-        match Box::pin(self.check_analysis(report, &spec, pods.to_vec(), Strictness::BestEffort)).await {
-            Err(PreflightError::PrometheusNotConfigured { reason, provider_hint, .. }) => {
-                report.notices.extend(provider_hint.map(|hint| format!("To check metrics, pass these flags {hint}")));
-                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, GapReason::NoPrometheus(reason)));
-            }
-            // Any other error is a mistake to correct or an outage, not a reason to go on without metrics.
-            checked => report.analysis_check = checked,
-        }
     }
 
     /// Why no node would take the trial pod. Best effort: `None` if anything cannot be read.

@@ -46,6 +46,7 @@ fn cause_of(reason: &GapReason) -> &str {
         GapReason::NoPsi | GapReason::UnknownContention => "no pressure metrics",
         GapReason::NoSeriesWithLabels => "no series match --prometheus-label",
         GapReason::QuietNodes => "quiet nodes",
+        GapReason::NotRequested => "not requested",
         GapReason::NoPrometheus(_) => "no Prometheus",
         GapReason::NoSeriesAtAll | GapReason::NoSeries(_) | GapReason::NoBuckets(_) => NO_METRICS,
         GapReason::AppliedToNoPod => "too little data",

@@ -79,15 +79,8 @@ pub(crate) async fn preflight(
     }
     let reference = spec.recommendation.workload.clone();
     let metrics = CredentialGuard::of_rollout(session, args, spec, warn).metrics(&report.analysis(spec), &reference)?;
-    if let StartDecision::Resume(run) = report.start_decision(spec)
-        && run.started.policy != report.policy(spec).for_record()
-    {
-        warn(&[format!(
-            "run {} keeps the settings it was started with; to change them, roll it back first",
-            run.started.run
-        )
-        .into()]);
-    }
+    warn_of_ignored_settings(spec, &report, warn);
+
     let mut prompt = prompt(session, spec, &report);
     let mut warnings = report.prompt_warnings(spec);
     let mut start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
@@ -160,6 +153,18 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))
         .fields(Prompt::TIME, min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
+}
+
+fn warn_of_ignored_settings(spec: &RunSpec, report: &PreflightReport, warn: Warn<'_>) {
+    if let StartDecision::Resume(run) = report.start_decision(spec)
+        && report.has_ignored_settings(spec)
+    {
+        warn(&[format!(
+            "run {} keeps the settings it was started with; to change them, roll it back first",
+            run.started.run
+        )
+        .into()]);
+    }
 }
 
 /// Without work to do, the startup check does not run either.

@@ -14,7 +14,7 @@ const NO_SERIES_END: &str = " series for these pods";
 const NO_BUCKETS: &str = "the histogram is not published: Prometheus has no ";
 const NO_BUCKETS_END: &str = "_bucket series for these pods";
 
-const FIXED_REASONS: [GapReason; 10] = [
+const FIXED_REASONS: [GapReason; 11] = [
     GapReason::NoSeriesAtAll,
     GapReason::NoSeriesWithLabels,
     GapReason::NoRequestMetrics,
@@ -25,6 +25,7 @@ const FIXED_REASONS: [GapReason; 10] = [
     GapReason::NeedsMemoryShortage,
     GapReason::NoNodeForTrial,
     GapReason::NoRoomForTrial,
+    GapReason::NotRequested,
 ];
 
 const FIXED_REMARKS: [Remark; 4] =
@@ -64,6 +65,7 @@ fn encode_reason(reason: &GapReason) -> String {
         GapReason::NeedsMemoryShortage => "a memory request has an effect only once its node runs short of memory",
         GapReason::NoNodeForTrial => "its anti-affinity, host ports or node selection leave no node for a trial pod",
         GapReason::NoRoomForTrial => "no node has room for a trial pod",
+        GapReason::NotRequested => "the run was not asked to",
         GapReason::Other(text) => text,
     };
     text.to_owned()
