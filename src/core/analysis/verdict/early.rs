@@ -19,6 +19,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, WindowKind};
+use crate::core::analysis::evaluators::promql;
 use crate::core::analysis::measurement::gate::{self, ServerTiming};
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::analysis::series::selector::SeriesSelector;
@@ -58,7 +59,7 @@ pub(crate) struct ShortWindow {
 }
 
 /// The queries of one check. `selector` has the full lookback, which the baseline keeps, so that it includes the pod's
-/// usual bursts.
+/// usual bursts. So does a custom query, which is only displayed, and may be empty in a short window.
 pub(crate) fn build_queries(
     evaluators: &[Box<dyn Evaluator>],
     selector: &SeriesSelector<'_>,
@@ -66,7 +67,13 @@ pub(crate) fn build_queries(
     baseline_at: BaselineAt,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
-    for evaluator in evaluators.iter().filter(|evaluator| evaluator.has_early_check()) {
+    for evaluator in evaluators {
+        let is_custom = promql::is_custom(&evaluator.name());
+        if !is_custom && !evaluator.has_early_check() {
+            continue;
+        }
+
+        let lookback = if is_custom { selector.lookback } else { lookback };
         let query_set = |at, selector: &SeriesSelector<'_>, is_baseline| QuerySet {
             evaluator: evaluator.name(),
             at,

@@ -131,7 +131,9 @@ impl Rollout {
         let scope = SelectorScope::Workload(&self.workload);
         let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
         let window = early::ShortWindow { kind, end, lookback: early::length(kind, policy, &server_timing(&self.run)) };
-        let queries = early::build_queries(&evaluators(policy), &selector, window, baseline_at(&self.run));
+        let mut evaluators = evaluators(policy);
+        evaluators.retain(|evaluator| self.preview.is_wanted || evaluator.has_early_check());
+        let queries = early::build_queries(&evaluators, &selector, window, baseline_at(&self.run));
         out.queries = Some(queries).filter(|queries| !queries.is_empty());
         self.is_checking_early = out.queries.is_some();
     }

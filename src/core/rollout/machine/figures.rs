@@ -16,7 +16,7 @@ use crate::core::rollout::observation::Observation;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct FigurePreview {
-    is_wanted: bool,
+    pub is_wanted: bool,
     queried_at: Option<ConnectedInstant>,
 }
 
