@@ -32,6 +32,11 @@ pub(super) fn deploy_prompt(
     let is_optional = checked.targets.is_empty() && checked.restarted.is_empty();
     if !args.preview.is_set() && (args.yes || (is_optional && !can_prompt())) {
         warn_of(std::mem::take(&mut announced));
+        let without_data = checked
+            .targets
+            .iter()
+            .filter_map(|target| Some(format!("{}: {}", target.label, target.adoptable.unmeasured.no_data_note()?)));
+        warn(&without_data.collect::<Vec<_>>());
     }
     announced.restarted.retain(|label| !checked.restarted.contains(label));
     announced.restarted.extend(checked.restarted.iter().cloned());
@@ -92,10 +97,15 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcement
     Prompt::new(title)
         .fields("runs", targets.iter().filter(|_| args.selection.all).flat_map(run_origins))
         .fields("change", targets.iter().map(describe))
+        .fields("checks", targets.iter().flat_map(unmeasured_cuts))
         .fields("lower", announced.lowered)
         .fields("restart", announced.restarted)
         .fields("hold", hold)
         .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
+}
+
+fn unmeasured_cuts(AdoptTarget { label, adoptable, .. }: &AdoptTarget<'_>) -> Vec<String> {
+    adoptable.unmeasured.notes().map(|note| format!("{label}: {note}")).collect()
 }
 
 fn run_origins(AdoptTarget { label, adoptable, .. }: &AdoptTarget<'_>) -> Vec<String> {

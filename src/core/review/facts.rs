@@ -11,6 +11,7 @@ use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, StaleValue};
 use crate::core::preflight::branch::values::BranchValues;
 use crate::core::preflight::in_place::{InPlace, Obstacle};
+use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::journal::Record;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::RejectionKind;
@@ -92,6 +93,15 @@ impl BranchFacts<'_> {
             .settings()
             .filter(|cut| self.standing.uncompared.has(cut) || replicas.clone().all(|pod| is_on_pod(pod, cut)));
         uncompared.filter(|cut| changes.has(cut)).collect()
+    }
+
+    pub(super) fn unmeasured_cuts(&self, changes: &ContainerResources) -> UnmeasuredCuts {
+        let validated = self.standing.validated.values().flat_map(ContainerResources::settings);
+        UnmeasuredCuts::of(
+            &validated.filter(|value| changes.has(value)).collect(),
+            &self.workload.template,
+            &self.record.all_runs(),
+        )
     }
 
     pub(super) fn leftovers(&self, changed: &BTreeSet<Slot>) -> Vec<Leftover> {

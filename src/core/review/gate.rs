@@ -68,7 +68,8 @@ impl Gate {
         }
         match self {
             Self::Rollout { .. } => review.for_rollout(),
-            Self::Merge { .. } => review.for_merge(),
+            Self::Merge { require_canary: true } => review.for_strict_merge(),
+            Self::Merge { require_canary: false } => review.for_merge(),
             // The commits there are those of runs, or have the trailers of `commit -f`.
             Self::Commit if review.checkout.is_deployed_branch() => Action::Pass,
             Self::Commit => review.for_commit(),
@@ -99,6 +100,9 @@ impl Gate {
             warnings.push(review.decision.message());
         }
         warnings.extend(recheck::describe(&review.outgrown).map(Hint::from));
+        if self == (Self::Merge { require_canary: true }) {
+            warnings.extend(review.unmeasured.readiness_note().map(Hint::from));
+        }
         if !review.merged_early.is_empty() {
             let values = format_values(&review.merged_early);
             warnings.push(format!("the template already has {values}, which no canary has validated").into());
@@ -128,6 +132,7 @@ impl Review {
     pub(crate) fn caveats(&self) -> Vec<Hint> {
         let mut caveats = Gate::Rollout { require_canary: false }.warnings(self);
         caveats.extend(self.pin_violations.iter().map(Hint::from));
+        caveats.extend(self.unmeasured.notes().map(Hint::from));
         caveats
     }
 
@@ -183,6 +188,16 @@ impl Review {
             | Decision::CannotBeTested(_)
             | Decision::OutsideSelection => Action::Pass,
         }
+    }
+
+    /// Refusing a branch that is merged already would only cost its pods their hold.
+    fn for_strict_merge(&self) -> Action {
+        let action = self.for_merge();
+        let values = &self.unmeasured.without_data;
+        if values.is_empty() || self.new_pods().is_none() || matches!(action, Action::Refuse(_)) {
+            return action;
+        }
+        Action::Refuse(Objection::Unmeasured(values.clone()))
     }
 
     fn for_commit(&self) -> Action {

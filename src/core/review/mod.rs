@@ -54,6 +54,7 @@ use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unval
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::defaulted;
 use crate::core::preflight::branch::values::{BranchValues, OtherChange};
+use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::journal::Record;
 use crate::core::record::standing::{Standing, lowered};
@@ -103,6 +104,8 @@ pub(crate) struct Review {
     merged_early: ContainerResources,
     /// The pods that were OOM-killed at a raised limit, which may be merged all the same.
     outgrown: Vec<UnhealthyPod>,
+    /// The decreases among `to_keep` that no metric has judged.
+    unmeasured: UnmeasuredCuts,
 }
 
 /// What the cluster says about the values of a review.
@@ -155,6 +158,7 @@ impl Review {
             to_keep: ContainerResources::new(),
             merged_early: ContainerResources::new(),
             outgrown: Vec::new(),
+            unmeasured: UnmeasuredCuts::default(),
         }
     }
 
@@ -244,8 +248,7 @@ impl Review {
         let changes: ContainerResources =
             branch.head.settings().filter(|setting| changed.contains(&setting.slot)).collect();
         let leftovers = facts.leftovers(&changed);
-        let put_back = leftovers.iter().filter_map(|leftover| leftover.put_back.clone());
-        let mut target = changes.settings().chain(put_back).collect();
+        let mut target = changes.settings().chain(leftovers.iter().filter_map(|one| one.put_back.clone())).collect();
         let unproven = standing.unproven(&workload.template, &changes);
         let mut untested = facts.removals(&changed);
         untested.extend(exclude_not_in_place(&mut target, workload, pods));
@@ -278,6 +281,7 @@ impl Review {
             is_cut: !lowered(&target, [&branch.base]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             uncompared,
+            unmeasured: facts.unmeasured_cuts(&changes),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
             other_changes,

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use rstest::rstest;
 
 use super::*;
+use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::model::pod::PodUid;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
@@ -49,6 +50,9 @@ pub(crate) fn record(runs: &[&str]) -> Record {
             revision: revision(number),
             policy,
             origin,
+            not_checked: Vec::from_iter(
+                (ending == "blind").then(|| Gap::whole(OptionalCheck::Metrics, GapReason::NoSeriesAtAll)),
+            ),
             ..run_started()
         };
         let pod = SelectedPod {
@@ -63,7 +67,7 @@ pub(crate) fn record(runs: &[&str]) -> Record {
         entries.push(Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![whole("")], pods: vec![pod] });
         let denial = Cause::Diverged { pod: "web-0".into(), message: String::new() };
         let outcome = match ending {
-            "validated" | "reviewed" => RunOutcome::ValidatedWithoutPersistence,
+            "validated" | "reviewed" | "blind" => RunOutcome::ValidatedWithoutPersistence,
             "persisted" => RunOutcome::Persisted,
             "denied" => RunOutcome::RolledBack { cause: denial.clone() },
             "inconclusive" => RunOutcome::RolledBack { cause: Cause::StartupInconclusive { message: String::new() } },

@@ -1,6 +1,7 @@
 //! Fleet output: the live board, log lines, JSON lines and the summary table.
 
 mod board;
+mod decreases;
 mod json;
 #[cfg(test)]
 mod narrow_tests;

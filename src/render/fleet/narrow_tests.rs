@@ -88,7 +88,7 @@ fn five_workloads_fit_with_all_names_and_values(#[case] name: &str, #[case] outc
     };
     let buffer = SharedBuffer::default();
     Summary::new(Sink::new(Box::new(buffer.clone())), 80, false, ConnectionFlags::default())
-        .event(Timestamp::UNIX_EPOCH, &FleetEvent::Total(totals));
+        .event(Timestamp::UNIX_EPOCH, &FleetEvent::Total(Box::new(totals)));
     let screen = buffer.text();
     // A command stays on one line, so that it can be copied.
     let mut prose = screen.lines().filter(|line| !line.contains("kubectl kapr"));

@@ -6,6 +6,7 @@ use std::io;
 
 use jiff::Timestamp;
 
+use super::decreases::unmeasured_lines;
 use super::table::table;
 use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_text};
 use crate::core::base::exit::Exit;
@@ -88,14 +89,20 @@ impl Summary {
         } else {
             caveats.brief(self.terminal_width)
         };
-        for line in lines {
+        for line in unmeasured_lines(&totals.items, is_multi_context).into_iter().chain(lines) {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
         }
         text + &self.totals_line(totals)
             + "\n"
             + if totals.again.lacks_changes { LEFT_OUT } else { "" }
             + &self.other_decreases(totals)
+            + &self.drop_unmeasured(totals).unwrap_or_default()
             + &partial_merge(totals, &self.flags).unwrap_or_else(|| next_commands(totals, &self.flags))
+    }
+
+    fn drop_unmeasured(&self, totals: &FleetTotals) -> Option<String> {
+        let flags = self.flags.for_member(totals.items.first()?.member.context.as_deref());
+        Some(labeled("to drop unmeasured", &flags.show(totals.again.drop_unmeasured.clone()?)))
     }
 
     fn other_decreases(&self, totals: &FleetTotals) -> String {

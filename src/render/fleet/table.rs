@@ -2,6 +2,7 @@
 
 use super::delta_cells;
 use crate::core::record::evidence::CheckResult;
+use crate::core::record::evidence::cuts::CutEvidence;
 use crate::core::rollout::fleet::{FleetItem, FleetMember};
 use crate::core::rollout::outcome::Outcome;
 use crate::render::term::table::{Column, DETAIL_INDENT, Spare, Table};
@@ -62,7 +63,7 @@ fn checks(FleetItem { member, outcome }: &FleetItem) -> &'static str {
     let (metrics, startup) = match outcome.checks.as_deref() {
         None if outcome.outcome == Outcome::Planned => (member.is_judged_by_metrics, member.checks.startup),
         Some((checks, scope)) if super::keeps_values(outcome) => (
-            checks.metrics == CheckResult::Passed && scope.has_judged_metrics(member.is_single),
+            CutEvidence::of(*checks, scope, member.is_single) == CutEvidence::Measured,
             checks.startup == CheckResult::Passed,
         ),
         _ => return "",

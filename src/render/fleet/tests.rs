@@ -84,14 +84,14 @@ fn totals_event(count: usize) -> (i64, FleetEvent) {
     let requests_delta = RequestsDelta { millicores: -400, bytes: 0 };
     (
         62,
-        FleetEvent::Total(FleetTotals {
+        FleetEvent::Total(Box::new(FleetTotals {
             exit: Exit::RolledBack,
             began: Timestamp::UNIX_EPOCH,
             items,
             planned_duration: None,
             again: crate::core::rollout::fleet::Reselection::default(),
             requests_delta,
-        }),
+        })),
     )
 }
 

@@ -20,6 +20,7 @@ use crate::core::base::exit::Exit;
 use crate::core::base::level::Level;
 use crate::core::model::suggestion::{Hint, Suggestion, drop_blocked, hint};
 use crate::core::model::workload::spans_namespaces;
+use crate::core::record::evidence::cuts::CutEvidence;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::overlaps::Overlaps;
@@ -87,7 +88,8 @@ pub(super) async fn execute(
     let exit = fleet.error.as_ref().map_or_else(|| outcome.exit(), CommandError::exit);
     // The file of a demo is gone when it ends.
     let again = if screen.is_embedded() { Reselection::default() } else { fleet.reselection(session).await };
-    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, again, requests_delta }));
+    let totals = FleetTotals { exit, began, items, planned_duration, again, requests_delta };
+    screen.report_now(&FleetEvent::Total(Box::new(totals)));
     screen.finish()?;
     fleet.error.map_or(Ok(outcome), Err)
 }
@@ -258,15 +260,28 @@ impl<'a> Fleet<'a> {
         items.collect()
     }
 
-    fn drop_blocked(&self, session: &Session) -> Option<Suggestion> {
-        let selection = self.options.selection.filter(|selection| selection.is_git() && self.options.keeps_going())?;
-        let is_whole_branch = selection.names().is_empty() && selection.selector.is_none();
+    /// Whether the workloads are all that a branch changes in one cluster.
+    fn is_whole_branch(&self, session: &Session) -> bool {
         let is_one_cluster = self.workloads.iter().all(|surveyed| std::ptr::eq(surveyed.target.session, session));
+        let selection = self.options.selection.filter(|selection| selection.is_git());
+        is_one_cluster
+            && selection.is_some_and(|selection| selection.names().is_empty() && selection.selector.is_none())
+    }
+
+    fn drop_blocked(&self, session: &Session) -> Option<Suggestion> {
         let passed = self.outcomes.iter().flatten().filter(|ended| ended.is_success()).count();
         let has_blocked = self.options.is_partial || passed < self.outcomes.len();
-
         let commit = drop_blocked(&session.connection.namespace, self.options.require_canary);
-        (is_whole_branch && is_one_cluster && passed > 0 && has_blocked).then_some(commit)
+        (self.options.keeps_going() && self.is_whole_branch(session) && passed > 0 && has_blocked).then_some(commit)
+    }
+
+    fn drop_unmeasured(&self, session: &Session) -> Option<Suggestion> {
+        let items = self.items();
+        let passed = items.iter().filter(|item| item.outcome.is_success()).count();
+        let without_data = items.iter().filter(|item| item.cut_evidence() == Some(CutEvidence::NoData)).count();
+        let require_canary = true;
+        (self.is_whole_branch(session) && (1..passed).contains(&without_data))
+            .then(|| drop_blocked(&session.connection.namespace, require_canary))
     }
 
     async fn reselection(&self, session: &Session) -> Reselection {
@@ -299,6 +314,7 @@ impl<'a> Fleet<'a> {
             command_line: command_line.filter(|_| !reads_stdin),
             added_flag: remedy,
             drop_blocked: self.drop_blocked(session),
+            drop_unmeasured: self.drop_unmeasured(session),
         }
     }
 }

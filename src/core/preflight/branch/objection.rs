@@ -18,6 +18,7 @@ use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod;
+use crate::core::record::evidence::cuts::describe_without_data;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +75,8 @@ pub enum Objection {
     UntestedCut(String),
     /// Only with `--require-canary`.
     UnknownRevision(String),
+    /// Only against a merge with `--require-canary`: the canary of these decreases had no data.
+    Unmeasured(ContainerResources),
 }
 
 /// One request or limit, wherever it is set.
@@ -141,6 +144,7 @@ impl Objection {
             Self::BelowPin(_) => "BelowPin",
             Self::UntestedCut(_) => "UntestedCut",
             Self::UnknownRevision(_) => "UnknownRevision",
+            Self::Unmeasured(_) => "Unmeasured",
         }
     }
 
@@ -177,6 +181,7 @@ impl Objection {
             Self::Unvalidated(unvalidated) => unvalidated.to_string(),
             Self::BelowPin(violations) => violations.join("; "),
             Self::UnknownRevision(name) => format!("revision {name} may have a cut, and this clone lacks it"),
+            Self::Unmeasured(values) => describe_without_data(values),
             Self::UntestedCut(cut) => format!("a cut cannot be tested: {cut}"),
             Self::NotOnBranch { run, values } => {
                 format!("the branch lacks validated values of run {run} ({})", format_values(values))

@@ -8,12 +8,14 @@ use super::preflight::hold_warnings;
 use crate::core::analysis::caveat::Gap;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::operator_owner::overwrite_risk;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::hazards::{Hazard, describe_kept};
 use crate::core::preflight::safety::{startup_note, unhealthy_refusal};
 use crate::core::preflight::startup;
+use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::{KeptValue, Record, RunSummary};
 use crate::core::record::standing::Standing;
@@ -45,6 +47,7 @@ pub struct Adoptable {
     pub hazards: Vec<Hazard>,
     /// Its undo leaves a higher value in the template.
     pub keeps_values: bool,
+    pub(crate) unmeasured: UnmeasuredCuts,
 }
 
 impl Adoptable {
@@ -99,7 +102,11 @@ impl Adoptable {
             warnings.extend(hold_warnings(&workload, target, pods).into_iter().map(Warning::Sentence));
         }
         warnings.extend(overwrite_risk(&workload).map(Warning::Predicate));
+        let of_runs =
+            standing.validated.values().flat_map(ContainerResources::settings).filter(|value| target.has(value));
+        let unmeasured = UnmeasuredCuts::of(&of_runs.collect(), &workload.template, &record.all_runs());
         Ok(Self {
+            unmeasured,
             workload,
             validated,
             runs,

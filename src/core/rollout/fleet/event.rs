@@ -17,6 +17,7 @@ use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::StartupWarning;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
+use crate::core::record::evidence::cuts::CutEvidence;
 use crate::core::record::evidence::scope::{CheckScope, PlannedChecks};
 use crate::core::record::journal::Confirmed;
 use crate::core::record::journal::{Run, Stage};
@@ -24,7 +25,7 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::Event as RunEvent;
-use crate::core::rollout::outcome::Outcome;
+use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::undo::Decrease;
 
@@ -260,7 +261,7 @@ pub(crate) enum FleetEvent {
     /// A message for the user.
     Notice(String),
     /// The last event.
-    Total(FleetTotals),
+    Total(Box<FleetTotals>),
 }
 
 /// The result for one workload.
@@ -391,6 +392,18 @@ impl WorkloadOutcome {
     }
 }
 
+impl FleetItem {
+    /// `None` unless its run has validated a decrease.
+    pub(crate) fn cut_evidence(&self) -> Option<CutEvidence> {
+        let (checks, scope) = self.outcome.checks.as_deref()?;
+        let is_validated = matches!(
+            self.outcome.outcome,
+            Outcome::Done(Goal::Validated | Goal::Persisted) | Outcome::Partial(Goal::Validated | Goal::Persisted)
+        );
+        (is_validated && self.member.is_cut).then(|| CutEvidence::of(*checks, scope, self.member.is_single))
+    }
+}
+
 /// How a suggested command selects the same workloads.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Reselection {
@@ -406,6 +419,8 @@ pub(crate) struct Reselection {
     pub added_flag: &'static str,
     /// With `--keep-going`, the command that takes the blocked workloads out of the branch. Set if that lets others merge.
     pub drop_blocked: Option<Suggestion>,
+    /// The command that also takes out the decreases whose canary had no data. Set if that lets others merge.
+    pub drop_unmeasured: Option<Suggestion>,
 }
 
 /// The fleet result: the last line of `-o json`, and the summary table.

@@ -1,0 +1,31 @@
+//! The lines of a fleet's summary that tell measured decreases from those that were checked for readiness only.
+
+use super::member_name;
+use crate::core::base::name_list::name_list;
+use crate::core::record::evidence::cuts::CutEvidence;
+use crate::core::rollout::fleet::FleetItem;
+use crate::render::term::text::plural;
+
+const MAX_NAMES: usize = 10;
+
+/// Empty if every decrease was measured.
+pub(super) fn unmeasured_lines(items: &[FleetItem], is_multi_context: bool) -> Vec<String> {
+    let names_with = |evidence| {
+        let matching = items.iter().filter(|item| item.cut_evidence() == Some(evidence));
+        matching.map(|item| member_name(&item.member, is_multi_context)).collect::<Vec<_>>()
+    };
+    let without_data = names_with(CutEvidence::NoData);
+    let others = names_with(CutEvidence::ReadinessOnly);
+    let unmeasured = without_data.len() + others.len();
+    if unmeasured == 0 {
+        return Vec::new();
+    }
+
+    let measured = plural(names_with(CutEvidence::Measured).len(), "decrease");
+    let all = name_list(without_data.iter().chain(&others), MAX_NAMES);
+    let mut lines = vec![format!("{measured} measured, {unmeasured} checked for readiness only: {all}")];
+    if !without_data.is_empty() {
+        lines.push(format!("Prometheus had no data for {}", name_list(&without_data, MAX_NAMES)));
+    }
+    lines
+}
