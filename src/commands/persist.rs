@@ -183,7 +183,7 @@ async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult<C
     formats::validate(&session.output.output, "persist policy")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.workload(&reference).await?;
-    let request = persist_request(session, &workload, args).await?;
+    let request = Box::pin(persist_request(session, &workload, args)).await?;
     let template = read_template(session, &reference).await?;
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();

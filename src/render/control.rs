@@ -157,6 +157,7 @@ pub(crate) fn prompt(
                 .as_ref()
                 .map(format_values),
         )
+        .fields("unchanged", run.started.kept.iter().map(|kept| format!("{}: {}", kept.slot.container, kept.slot.key)))
         .field("pods", pods)
         .fields("template", template.map(template_note))
         .fields("approve", approval)

@@ -328,6 +328,7 @@ async fn adopt(
         ),
     };
     let is_in_template = adoptable.is_in_template();
+    let keeps_values = adoptable.keeps_values;
     let request = RunRequest {
         revision: adoptable.validated.revision.clone(),
         workload: adoptable.workload,
@@ -352,5 +353,5 @@ async fn adopt(
         // A hold may already have resolved the gate as ready. Cancelling keeps the deploy command from starting.
         deploy_gate.cancel();
     }
-    outcome
+    if is_done && keeps_values { Ok(Outcome::RollbackIncomplete) } else { outcome }
 }

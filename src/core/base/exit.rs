@@ -86,11 +86,11 @@ impl Exit {
             Self::Usage => "invalid usage, or confirmation is required (no terminal and no --yes)",
             Self::RolledBack => "the run failed, and the rollback of every pod was verified",
             Self::RollbackIncomplete => {
-                "the run failed, and its rollback is incomplete: the listed pods need attention"
+                "a rollback is incomplete: it could not restore the listed pods, or has kept a value that is unsafe to lower"
             }
             Self::TimedOut => "--timeout expired; the run can be resumed",
             Self::LeaseHeld => "another kapr process holds the workload's lease",
-            Self::Refused => "refused before anything was changed",
+            Self::Refused => "refused, or stopped because someone has raised a value in the template",
             Self::PartiallyDone => {
                 "partly done: the listed pods were not resized or are not ready, or the values were not persisted"
             }
@@ -113,7 +113,7 @@ impl Exit {
             Self::Unexpected => "see the error message",
             Self::Usage | Self::ChangesPending => "unchanged",
             Self::LeaseHeld => "unchanged, unless the lease was lost during the run: see `status`",
-            Self::Refused => "unchanged, unless a permission was revoked during the run: see `status`",
+            Self::Refused => "unchanged, unless the run had begun: see `status`",
             Self::RolledBack => "as before the run",
             Self::RollbackIncomplete => "the listed pods may still have the new values",
             Self::TimedOut | Self::Inconclusive | Self::Interrupted | Self::Terminated => {

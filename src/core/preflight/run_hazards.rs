@@ -5,7 +5,7 @@ use super::hazards::{Evidence, Facts, Hazard, Readings, Response, Seen, Write, W
 use super::start_decision::StartDecision;
 use super::{PreflightReport, RunSpec};
 use crate::core::model::pod::PodView;
-use crate::core::record::journal::Confirmed;
+use crate::core::record::journal::{Confirmed, Run};
 
 impl PreflightReport {
     /// What the run writes. A value that another client has lowered counts as lowered in place.
@@ -32,11 +32,12 @@ impl PreflightReport {
     pub(crate) fn find_hazards(&mut self, spec: &RunSpec, replicas: &[&PodView], readings: &Readings) {
         let decision = self.start_decision(spec);
         let resumed = if let StartDecision::Resume(run) = decision { Some(run) } else { None };
-        if !self.has_work(spec) || resumed.is_some_and(|run| run.is_rolling_back()) {
+        if !self.has_work(spec) || resumed.is_some_and(Run::is_rolling_back) {
             return;
         }
 
-        let seen = resumed.map(Seen::at_confirmation);
+        let of_takeover = matches!(decision, StartDecision::Supersede(_)).then(|| Seen::of(self.confirmed.clone()));
+        let seen = resumed.map(Seen::at_confirmation).or(of_takeover);
         let facts = Facts {
             workload: &self.workload,
             pods: replicas,

@@ -19,13 +19,27 @@ pub(super) struct AdoptionHazards {
 }
 
 impl PreflightRunner<'_> {
-    /// `is_deploy` says that another tool applies the manifest.
+    /// `is_deploy` says that another tool applies the manifest. What remains beside a value that must stay is judged again,
+    /// because admission may reject that combination.
     pub(super) async fn adoption_hazards(
         &self,
-        subject: Subject<'_>,
+        subject: &Subject<'_>,
         standing: &Standing,
         is_deploy: bool,
     ) -> AdoptionHazards {
+        let mut kept = Vec::new();
+        loop {
+            let Subject { workload, pods, record, .. } = *subject;
+            let remaining = standing.clone().keeping(&kept);
+            let found = Box::pin(self.hazards_of(Subject::new(workload, pods, record), &remaining, is_deploy)).await;
+            if found.kept.is_empty() || found.refusal.is_some() {
+                return AdoptionHazards { kept, ..found };
+            }
+            kept.extend(found.kept);
+        }
+    }
+
+    async fn hazards_of(&self, subject: Subject<'_>, standing: &Standing, is_deploy: bool) -> AdoptionHazards {
         let Subject { workload, record, .. } = subject;
         let replicas = subject.replicas();
         let restored = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
@@ -47,12 +61,14 @@ impl PreflightRunner<'_> {
             if is_deploy { WritePath::DeployUndo { returns_to_run } } else { WritePath::Undo { returns_to_run } };
         let (of_undo, of_runs): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|hazard| restored.has(&hazard.value));
 
-        let refusal = refusal_of(&of_undo, undo_path).or_else(|| refusal_of(&of_runs, WritePath::Keep));
+        let refusal = refusal_of(&of_undo, undo_path).or_else(|| refusal_of(&of_runs, WritePath::Persist));
+        let mut kept = kept_values(&of_undo, undo_path, &write, &replicas);
+        kept.retain(|kept| restored.amount(&kept.slot).is_some());
         let tolerated = of_undo.iter().filter(|hazard| hazard.response(undo_path) != Response::KeepValue);
         AdoptionHazards {
             refusal,
-            warnings: [warnings(tolerated, undo_path), warnings(&of_runs, WritePath::Keep)].concat(),
-            kept: kept_values(&of_undo, undo_path, &write, &replicas),
+            warnings: [warnings(tolerated, undo_path), warnings(&of_runs, WritePath::Persist)].concat(),
+            kept,
             all,
         }
     }

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+use super::hazards::AdoptionHazards;
 use crate::cluster::ClusterError;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::gitops::installed_release;
@@ -14,7 +15,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::hazards::{Evidence, describe_kept};
-use crate::core::preflight::next_pod::TemplateChange;
+use crate::core::preflight::next_pod::{AdmissionObjection, TemplateChange};
 use crate::core::record::journal::Run;
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
@@ -79,7 +80,7 @@ impl PreflightRunner<'_> {
             return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false });
         }
         let subject = Subject::new(&workload, &pods, &record);
-        let hazards = Box::pin(self.adoption_hazards(subject, &standing, options.hold_timeout.is_some())).await;
+        let hazards = Box::pin(self.adoption_hazards(&subject, &standing, options.hold_timeout.is_some())).await;
         let standing = standing.keeping(&hazards.kept);
         if let Some(reason) =
             describe_kept(&hazards.kept).filter(|_| standing.missing_from(&workload.template).is_empty())
@@ -92,13 +93,7 @@ impl PreflightRunner<'_> {
         let is_optional = !standing.needs_hold(&workload, &pods) && (!is_named || (is_deploy && has_values));
         let change = TemplateChange::new(&workload, &pods, &standing, &ContainerResources::new());
         let next_pod = self.require_next_pod(&workload, &change).await?;
-        let not_admitted = next_pod.objection.map(|objection| PreflightError::NotAdmitted {
-            workload: reference.clone(),
-            objection,
-            is_on_pods: true,
-        });
-        let dangerous = hazards.refusal.as_ref().map(|hazard| PreflightError::of_hazard(reference, hazard));
-        let checked = match not_admitted.or(dangerous).map(PreflightFailure::Refused) {
+        let checked = match refusal(reference, next_pod.objection, &hazards).map(PreflightFailure::Refused) {
             // The manifest would bring the values, whether the workload is held or not.
             Some(refusal) if options.hold_timeout.is_some() => return Err(refusal),
             Some(refusal) => Err(refusal),
@@ -107,9 +102,7 @@ impl PreflightRunner<'_> {
                 match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.add_warnings(next_pod.not_checked);
-                        if !hazards.all.iter().any(|hazard| matches!(hazard.evidence, Evidence::NotAdmitted(_))) {
-                            adoptable.add_warnings(self.objection_to_undo(&workload, &change).await);
-                        }
+                        adoptable.add_warnings(self.objection_to_undo(&workload, &change, &hazards).await);
                         adoptable.add_hazards(hazards.all, hazards.warnings, &hazards.kept);
                         self.check_template(adoptable, &pods, options).await
                     }
@@ -130,7 +123,17 @@ impl PreflightRunner<'_> {
         }
     }
 
-    async fn objection_to_undo(&self, workload: &WorkloadView, change: &TemplateChange) -> Option<String> {
+    /// The hazards cover only the decreases of an undo.
+    async fn objection_to_undo(
+        &self,
+        workload: &WorkloadView,
+        change: &TemplateChange,
+        hazards: &AdoptionHazards,
+    ) -> Option<String> {
+        if hazards.all.iter().any(|hazard| matches!(hazard.evidence, Evidence::NotAdmitted(_))) {
+            return None;
+        }
+
         let objection = self.try_next_pod(workload, &change.of_undo()).await.objection?;
         Some(format!("with the restored values, {objection}"))
     }
@@ -235,4 +238,17 @@ impl PreflightRunner<'_> {
         });
         self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await
     }
+}
+
+fn refusal(
+    workload: &WorkloadRef,
+    objection: Option<AdmissionObjection>,
+    hazards: &AdoptionHazards,
+) -> Option<PreflightError> {
+    let not_admitted = objection.map(|objection| PreflightError::NotAdmitted {
+        workload: workload.clone(),
+        objection,
+        is_on_pods: true,
+    });
+    not_admitted.or_else(|| Some(PreflightError::of_hazard(workload, hazards.refusal.as_ref()?)))
 }

@@ -2,8 +2,8 @@
 
 use super::{HazardReader, Subject};
 use crate::core::model::resources::ContainerResources;
-use crate::core::preflight::hazards::{Hazard, Seen, Wanted, Write, WritePath, warnings};
-use crate::core::record::journal::{Run, Stage};
+use crate::core::preflight::hazards::{Hazard, Seen, Wanted, Write, WritePath, kept_values, warnings};
+use crate::core::record::journal::{KeptValue, Run, Stage};
 use crate::core::rollout::undo::rollback_write;
 
 /// The hazards of one path.
@@ -11,10 +11,12 @@ use crate::core::rollout::undo::rollback_write;
 pub(crate) struct Findings {
     pub hazards: Vec<Hazard>,
     pub path: WritePath,
+    /// What a rollback will leave as it is.
+    pub kept: Vec<KeptValue>,
 }
 
 impl Findings {
-    pub(crate) const NONE: Self = Self { hazards: Vec::new(), path: WritePath::Output };
+    pub(crate) const NONE: Self = Self { hazards: Vec::new(), path: WritePath::Output, kept: Vec::new() };
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         warnings(&self.hazards, self.path)
@@ -41,8 +43,11 @@ impl HazardReader<'_> {
             subject.seen = Some(Seen::by_runs(&runs, &ContainerResources::new(), subject.workload));
         }
 
-        let write = rollback_write(&run, subject.workload, &subject.replicas());
-        Findings { hazards: self.find(&subject, &write, wanted).await, path: WritePath::Undo { returns_to_run } }
+        let path = WritePath::Undo { returns_to_run };
+        let replicas = subject.replicas();
+        let write = rollback_write(&run, subject.workload, &replicas);
+        let hazards = self.find(&subject, &write, wanted).await;
+        Findings { kept: kept_values(&hazards, path, &write, &replicas), hazards, path }
     }
 
     pub(crate) async fn of_resume(&self, mut subject: Subject<'_>, run: &Run) -> Findings {
@@ -55,10 +60,10 @@ impl HazardReader<'_> {
 
         subject.seen = Some(Seen::at_confirmation(run));
         let (write, path) = if matches!(run.stage, Stage::Persisting { .. }) {
-            (Write::new(&run.started.target, [], std::slice::from_ref(&subject.workload.template)), WritePath::Keep)
+            (Write::new(&run.started.target, [], std::slice::from_ref(&subject.workload.template)), WritePath::Persist)
         } else {
             (Write::of_steps(run, &subject.replicas()), WritePath::Continue)
         };
-        Findings { hazards: self.find(&subject, &write, Wanted::STEP).await, path }
+        Findings { hazards: self.find(&subject, &write, Wanted::STEP).await, path, kept: Vec::new() }
     }
 }

@@ -132,11 +132,9 @@ impl PreflightRunner<'_> {
             self.require_run_permissions(spec).await?;
         }
         let mut workload = self.workload(reference).await?;
-        let (controllers, pods, record) = tokio::join!(
-            self.cluster.conflicting_controllers(reference),
-            self.cluster.cached_pods(&workload),
-            self.record(&workload, depth)
-        );
+        let controllers = self.cluster.conflicting_controllers(reference);
+        let (controllers, pods, record) =
+            tokio::join!(controllers, self.cluster.cached_pods(&workload), self.record(&workload, depth));
         workload.conflicting_controllers.extend(controllers);
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
@@ -146,9 +144,8 @@ impl PreflightRunner<'_> {
         let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| self.plan(&workload, &before, spec, &policy));
         let plan = self.plan(&workload, &pods, spec, &policy);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
-        let dry_runs = self.dry_runs(&workload, &plan, &pods, depth);
         let (dry_runs, nodes, quotas, node_autoscaler, runtimes, usage) = tokio::join!(
-            dry_runs,
+            self.dry_runs(&workload, &plan, &pods, depth),
             self.node_capacity(namespace, &plan),
             quotas(read, namespace),
             node_autoscalers::of_cluster(read, self.clock.now()),

@@ -299,7 +299,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     }
     let undone = totals.items.iter().filter(|item| item.outcome.outcome != Outcome::Failed);
     for edit in undone.filter_map(|item| item.outcome.remaining_edit.as_ref()) {
-        add("in git", &text::sanitize(edit));
+        add("by hand", &text::sanitize(edit));
     }
     let has_namespaces = spans_namespaces(totals.items.iter().map(|item| &item.member.workload));
     for (matches, label, default_verb) in NEXT_STEPS {

@@ -170,6 +170,23 @@ fn check_container_rule(old: Option<&Value>, new: &Value, rule: &Value, violatio
             Some(_) => {}
         }
     }
+    for (key, max) in entries_of(&rule["maxLimitRequestRatio"]) {
+        let amounts = text("requests", key).zip(text("limits", key));
+        let ratio = amounts.and_then(|(request, limit)| millionths(&limit, &request));
+        if let Some((ratio, max)) = ratio.zip(quantity::text_of(max))
+            && Some(ratio) > millionths(&max, "1")
+        {
+            let ratio = format!("{}.{:06}", ratio / 1_000_000, ratio % 1_000_000);
+            violations.push(format!(
+                "{key} max limit to request ratio per Container is {max}, but provided ratio is {ratio}"
+            ));
+        }
+    }
+}
+
+/// The ratio of two quantities.
+fn millionths(dividend: &str, divisor: &str) -> Option<i128> {
+    (quantity::nanos(dividend)? * 1_000_000).checked_div(quantity::nanos(divisor)?)
 }
 
 /// A pod's usage of one quota resource, such as `limits.cpu`; `None` if the sandbox does not track it.

@@ -202,6 +202,7 @@ impl<'a> ControlRequest<'a> {
 
         let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
         check_preemption(&capacity, &run, self.allow_preemption).map_err(|error| self.refusal(workload, error))?;
+        let run = run.keeping(findings.kept.clone());
         let mut warnings = control::rollback_warnings(&run, &undo);
         warnings.extend(intent.unremovable_warning());
         warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));

@@ -48,6 +48,8 @@ fn a_raise_in_the_template_stops_the_run_until_a_person_confirms_it() {
 
         assert_eq!(world.kapr("resume", "--yes").await, 7);
         assert_eq!(world.kapr("rollout", &format!("{flags} --yes")).await, 7);
+        let flags = if rng.below(2) == 0 { flags } else { format!("{} {CANARY}", world.shape.set(Some(190), LOW)) };
+        assert_eq!(world.kapr("rollout", &format!("{flags} --yes")).await, 7);
         assert_eq!(world.limits(), [HOTFIX].into());
         assert_eq!(world.denied_revision(), None);
 
@@ -140,6 +142,37 @@ fn an_undo_restores_all_but_the_dangerous_value_and_raises_first() {
         for first in world.take_resizes().into_iter().filter(|resize| seen.insert(resize.pod.clone())) {
             assert_eq!(first.after, world::Size { cpu: 200, ..first.before });
         }
+    });
+}
+
+#[test]
+fn a_later_run_does_not_hide_that_the_heap_has_grown() {
+    search(async |mut rng| {
+        let world = World::start(Shape { has_heap_in_template: false, ..Shape::draw(&mut rng) }, HIGH).await;
+        assert_eq!(world.kapr("rollout", &format!("{} {AT_ONCE}", world.shape.set(None, LOW))).await, 0);
+        let raise = format!("{} --steps 100% --pause 0s", world.shape.set(None, HIGH));
+        assert_eq!(world.kapr_during(Event::GrowHeap, Moment::BeforeCommand, "rollout", &raise).await, 0);
+
+        assert_eq!(world.kapr("rollback", "--yes").await, 4);
+        assert_eq!(world.limits(), [HIGH].into());
+    });
+}
+
+#[test]
+fn an_undo_fails_if_pods_are_unready_with_the_lower_values() {
+    search(async |mut rng| {
+        let world = World::start(Shape::draw(&mut rng), LOW).await;
+        assert_eq!(world.kapr("rollout", &format!("{} {AT_ONCE}", world.shape.set(None, HIGH))).await, 0);
+
+        let code = if rng.below(2) == 0 {
+            assert_eq!(world.kapr("rollback", "--yes --timeout 6s").await, 5);
+            world.kapr_during(Event::LoseReadiness, Moment::BeforeCommand, "resume", "").await
+        } else {
+            world.kapr_during(Event::LoseReadiness, Moment::After(Duration::from_secs(6)), "rollback", "--yes").await
+        };
+
+        assert_eq!(world.limits(), [LOW].into());
+        assert_eq!(code, 8);
     });
 }
 

@@ -40,6 +40,7 @@ pub enum Event {
     GrowHeap,
     KillAtOldLimit,
     AddLimitRange,
+    LoseReadiness,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,7 +72,7 @@ pub struct World {
     clock: WallClock,
     resizes: Arc<Mutex<Vec<Resize>>>,
     /// The commands and their output, for a failure.
-    log: Mutex<String>,
+    log: Mutex<Vec<String>>,
 }
 
 impl Shape {
@@ -178,7 +179,7 @@ impl World {
         launch.stdin = "y\n".to_owned();
 
         let (code, output) = launch.start_words(line.split_whitespace().map(str::to_owned)).finish().await;
-        self.log.lock().unwrap().push_str(&format!("$ {line}\n{}[exit {code}]\n", output.screen));
+        self.log.lock().unwrap().push(format!("$ {line}\n{}[exit {code}]\n", output.screen));
         code
     }
 
@@ -215,7 +216,7 @@ impl World {
     }
 
     pub async fn bring_about(&self, event: Event) {
-        self.log.lock().unwrap().push_str(&format!("# {event:?}\n"));
+        self.log.lock().unwrap().push(format!("# {event:?}\n"));
         let hotfix =
             json!({"name": "app", "resources": {"requests": {"memory": "1500Mi"}, "limits": {"memory": "1500Mi"}}});
         match event {
@@ -229,6 +230,7 @@ impl World {
             }
             Event::GrowHeap => drop(self.sandbox.apply(heap_config_map(600)).await.unwrap()),
             Event::KillAtOldLimit => self.sandbox.oom_kill(NAMESPACE, &self.largest_pod()),
+            Event::LoseReadiness => self.sandbox.set_pod_ready(NAMESPACE, &self.largest_pod(), false),
             Event::AddLimitRange => {
                 let spec = json!({"limits": [{"type": "Container", "min": {"memory": "480Mi"}}]});
                 let metadata = json!({"name": "floor", "namespace": NAMESPACE});
@@ -287,7 +289,7 @@ impl World {
 impl Drop for World {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{:?}\n{}", self.shape, self.log.lock().unwrap());
+            println!("{:?}\n{}", self.shape, self.log.lock().unwrap().concat());
         }
     }
 }

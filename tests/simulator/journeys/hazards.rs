@@ -2,7 +2,7 @@
 
 use insta::assert_snapshot;
 
-use super::cluster::{CPU, MEMORY_LIMIT, web};
+use super::cluster::{CPU, MEMORY, MEMORY_LIMIT, web};
 use super::journey::Journey;
 
 fn java_options(heap: &str) -> String {
@@ -46,4 +46,19 @@ async fn an_undo_keeps_a_limit_until_the_heap_fits_again() {
     assert_eq!(journey.pods("web", MEMORY_LIMIT), ["128Mi"; 3]);
     assert_eq!(journey.template("web", MEMORY_LIMIT), "128Mi");
     assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_stays_too_if_admission_rejects_it_beside_the_kept_limit() {
+    let java = web().replace("image: app:1", "image: app:1\n        envFrom: [{configMapRef: {name: jvm}}]");
+    let ratio = "{apiVersion: v1, kind: LimitRange, metadata: {name: ratio, namespace: shop},
+        spec: {limits: [{type: Container, maxLimitRequestRatio: {memory: '2'}}]}}";
+    let mut journey = Journey::start(&[java_options("64m"), java]).await;
+    journey.kapr("rollout deploy/web --limits=memory=512Mi --requests=memory=256Mi --persist=adopt --yes", 0).await;
+    journey.apply("A limit may be at most twice its request.", ratio).await;
+    journey.apply("The heap grows.", &java_options("300m")).await;
+
+    journey.kapr("rollback deploy/web --yes", 4).await;
+
+    assert_eq!([journey.template("web", MEMORY), journey.template("web", MEMORY_LIMIT)], ["256Mi", "512Mi"]);
 }

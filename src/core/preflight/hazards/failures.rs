@@ -42,15 +42,16 @@ pub(super) fn is_kill(evidence: &Evidence, value: &Setting) -> bool {
         || matches!(evidence, Evidence::Failed { denial, .. } if was_oom_killed(&denial.cause, &value.slot.container))
 }
 
-/// Whether the failure points at the value. `None` if it says nothing about this write: a value that has failed together
-/// with others may pass without them.
+/// Whether the failure points at the value. `None` if it says nothing about this write, because it points at another
+/// value. One that has failed together with others may pass without them.
 fn verdict(denial: &Denial, value: &Setting, write: &Write, facts: &Facts<'_>) -> Option<bool> {
     if !denial.target.has(value) || has_passed_since(denial, value, facts) {
         return None;
     }
 
     let returns_whole = denial.target.settings().all(|failed| returns(&failed, write, facts));
-    let is_blamed = match blame(denial, &value.slot.container) {
+    let blame = blame(denial, &value.slot.container);
+    let is_blamed = match blame {
         Blame::Keys(keys) => {
             let mut suspects = denial.target.settings().filter(|failed| keys.contains(&failed.slot.key));
             let is_named = was_oom_killed(&denial.cause, &value.slot.container);
@@ -59,7 +60,7 @@ fn verdict(denial: &Denial, value: &Setting, write: &Write, facts: &Facts<'_>) -
         Blame::All => returns_whole,
         Blame::None => false,
     };
-    (is_blamed || returns_whole).then_some(is_blamed)
+    (is_blamed || returns_whole || matches!(blame, Blame::All)).then_some(is_blamed)
 }
 
 /// Whether the workload has the value after the write.

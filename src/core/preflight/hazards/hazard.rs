@@ -31,7 +31,7 @@ pub enum Evidence {
         check: Box<HeapCheck>,
         /// It exceeds the limit, and is known to be in effect.
         is_certain: bool,
-        /// It was smaller when a run last changed the limit to or from this amount.
+        /// It was smaller when a run changed the limit to or from this amount.
         has_grown: bool,
         /// A running pod gets the limit.
         is_in_place: bool,
@@ -108,9 +108,10 @@ impl Hazard {
             Evidence::NotAdmitted(_) => {
                 Some("choose values that admission accepts, or change its rule first".to_owned())
             }
-            Evidence::RaisedInTemplate { .. } => {
-                Some("the run goes on only if you confirm that at the prompt of `resume` for this workload".to_owned())
-            }
+            Evidence::RaisedInTemplate { .. } => Some(
+                "end the run with `abort`, or confirm the decrease at the prompt of `resume` for this workload"
+                    .to_owned(),
+            ),
             Evidence::Killed { .. }
             | Evidence::KilledInRun { .. }
             | Evidence::Failed { .. }
@@ -126,14 +127,24 @@ impl Hazard {
         self.remedy_by_hand().map_or_else(|| self.to_string(), |remedy| format!("{self}; {remedy}"))
     }
 
+    /// For an undo that leaves the value as it is.
+    fn why_kept(&self) -> String {
+        let obstacle = if matches!(self.evidence, Evidence::Heap { .. }) {
+            "lower that setting, and deploy it"
+        } else {
+            "change that rule"
+        };
+        format!("{self}. To finish the undo, first {obstacle}")
+    }
+
     /// The hazard, and what the path does about it.
     pub(crate) fn warning(&self, path: WritePath) -> String {
         match self.response(path) {
             Response::Warn | Response::Refuse => self.to_string(),
-            Response::Stop => self.with_remedy(),
+            Response::Stop => format!("{self}; that may be a hotfix, so only a person can confirm this run"),
             Response::LeavePod => format!("{self}; the run leaves such a pod alone"),
             Response::RollBack => format!("{self}; the run will be rolled back"),
-            Response::KeepValue => format!("{self}; the higher amount stays"),
+            Response::KeepValue => format!("{} is not lowered: {self}", self.value.slot.key),
         }
     }
 }
@@ -161,7 +172,7 @@ pub(crate) fn kept_values(hazards: &[Hazard], path: WritePath, write: &Write, po
 
         for slot in [Some(slot.clone()), keeps_partner.then_some(partner)].into_iter().flatten() {
             if kept.iter().all(|known| known.slot != slot) {
-                kept.push(KeptValue { slot, reason: hazard.with_remedy() });
+                kept.push(KeptValue { slot, reason: hazard.why_kept() });
             }
         }
     }
@@ -176,7 +187,8 @@ pub(crate) fn describe_kept<'a>(kept: impl IntoIterator<Item = &'a KeptValue>) -
 
     let keys = Vec::from_iter(keys).join(" and ");
     let reasons = Vec::from_iter(reasons).join("; ");
-    (!kept.is_empty()).then(|| format!("the undo does not lower {keys}: {reasons}"))
+    (!kept.is_empty())
+        .then(|| format!("the undo has left {keys} unchanged, because lower values are unsafe now: {reasons}"))
 }
 
 const fn partner_of(key: ResourceKey) -> ResourceKey {
@@ -221,7 +233,7 @@ impl fmt::Display for Hazard {
                 write!(
                     f,
                     "someone has raised {key} of container {container} in the template from {before} to {amount}, \
-                     which would go down to {new}"
+                     and the new value is only {new}"
                 )
             }
             Evidence::RaisedOnPods { pods, amount, .. } => {

@@ -30,9 +30,9 @@ fn is_only_a_secret(check: &HeapCheck) -> bool {
     check.heap.runtime.is_none() && check.heap.max == MaxHeap::Unknown(UnknownSource::Secret)
 }
 
-/// The heap when a run last changed the limit to or from this amount.
+/// The smallest heap at which a run has changed the limit to or from this amount. A later run may have met the grown one.
 fn recorded_heap(limit: &Setting, runs: &[RunSummary]) -> Option<u64> {
     let with_limit =
         runs.iter().filter(|run| run.started.target.has(limit) || run.values_before().any(|before| before.has(limit)));
-    with_limit.rev().find_map(|run| run.started.confirmed.as_ref()?.heaps.get(&limit.slot.container).copied())
+    with_limit.filter_map(|run| run.started.confirmed.as_ref()?.heaps.get(&limit.slot.container).copied()).min()
 }

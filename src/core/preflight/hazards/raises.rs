@@ -47,11 +47,34 @@ pub(crate) fn confirm(
     }
     pods.retain(|name, _| target.contains_key(name));
     template.retain(|name, _| target.contains_key(name));
+    if let Some(run) = record.active() {
+        withhold_raises(&mut template, run, &workload.template);
+    }
     let kills = replicas.iter().flat_map(|pod| target.keys().filter_map(|name| killed_at(pod, name)));
     Confirmed { at, template, pods, heaps: BTreeMap::new(), last_kill: kills.max() }
 }
 
+/// A raise that stops a run also stops the one that supersedes it, because CI may retry with slightly different values.
+fn withhold_raises(confirmed: &mut ContainerResources, superseded: &Run, template: &ContainerResources) {
+    if superseded.is_rolling_back() || !superseded.started.task.is_rollout() || superseded.first_ended.is_some() {
+        return;
+    }
+
+    let seen = Seen::at_confirmation(superseded);
+    for value in superseded.started.target.settings() {
+        if let Some(Evidence::RaisedInTemplate { before, .. }) = in_template(&value, &seen, template)
+            && let Some(values) = confirmed.get_mut(&value.slot.container)
+        {
+            values.set(value.slot.key, before);
+        }
+    }
+}
+
 impl Seen {
+    pub(crate) const fn of(amounts: Confirmed) -> Self {
+        Self { amounts, has_confirmed_template: true, is_confirmed: true }
+    }
+
     /// Older records have only the template, and the pods that the run has selected.
     pub(crate) fn at_confirmation(run: &Run) -> Self {
         let is_confirmed = run.started.confirmed.is_some();

@@ -11,8 +11,8 @@ pub(crate) enum WritePath {
     /// A confirmed run: its steps, and `resume`.
     Continue,
     /// `adopt` and `--persist`.
-    Keep,
-    /// `rollback`, and the `adopt` that writes its values to the template.
+    Persist,
+    /// `rollback`, and the `adopt` that writes its values to the template. `returns_to_run` is set for `--to-run`.
     Undo { returns_to_run: bool },
     /// An `adopt` whose manifest finishes an undo, so that it cannot leave a value out.
     DeployUndo { returns_to_run: bool },
@@ -23,12 +23,13 @@ pub(crate) enum WritePath {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Response {
     Warn,
+    /// The write is not made.
     Refuse,
     /// The run stays open, and denies nothing.
     Stop,
     /// The run resizes the other pods.
     LeavePod,
-    /// It denies nothing.
+    /// The run is rolled back, and adds nothing to the deny-list.
     RollBack,
     /// The other values are written.
     KeepValue,
@@ -41,13 +42,13 @@ impl Hazard {
 
         match (path, &self.evidence) {
             (P::Start, E::Heap { is_certain: true, is_in_place: true, .. })
-            | (P::Start | P::Keep, E::Heap { is_certain: true, has_grown: true, .. })
+            | (P::Start | P::Persist, E::Heap { is_certain: true, has_grown: true, .. })
             | (P::Undo { returns_to_run: true } | P::DeployUndo { returns_to_run: true }, E::Failed { .. }) => {
                 Response::Refuse
             }
             // The increase may be what the value lacked.
             (P::Start, E::Failed { is_blamed: true, .. }) if !self.is_beside_increase => Response::Refuse,
-            (P::Continue | P::Keep, E::RaisedInTemplate { is_since_confirmation: true, .. }) => Response::Stop,
+            (P::Continue | P::Persist, E::RaisedInTemplate { is_since_confirmation: true, .. }) => Response::Stop,
             (P::Continue, E::RaisedOnPods { is_since_confirmation: true, .. }) => Response::LeavePod,
             (P::Continue, E::Heap { is_certain: true, has_grown: true, .. } | E::Killed { is_new: true, .. }) => {
                 Response::RollBack
@@ -59,7 +60,7 @@ impl Hazard {
         }
     }
 
-    /// A heap that follows the limit shrinks at the next start.
+    /// Whether admission rejects new pods, or a fixed heap has outgrown the limit. Any other heap shrinks at the next start.
     fn breaks_new_pods(&self) -> bool {
         let has_grown_heap = matches!(
             &self.evidence,

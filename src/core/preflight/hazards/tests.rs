@@ -25,7 +25,7 @@ const CONFIRMED_AT: Timestamp = Timestamp::constant(1000, 0);
 const PATHS: [WritePath; 8] = [
     WritePath::Start,
     WritePath::Continue,
-    WritePath::Keep,
+    WritePath::Persist,
     WritePath::Undo { returns_to_run: false },
     WritePath::Undo { returns_to_run: true },
     WritePath::DeployUndo { returns_to_run: false },
@@ -241,6 +241,10 @@ const BLAMED: [Response; 8] = [Refuse, Warn, Warn, Warn, Refuse, Warn, Refuse, W
 )]
 #[case::failed_beside_an_increase(Scene::new().writing("limits.memory=400Mi,requests.cpu=1").with_denial(LOW, killed()), ONLY_TO_RUN)]
 #[case::failed_for_another_reason(Scene::new().with_denial(LOW, throttled()), ONLY_TO_RUN)]
+#[case::crashed_together_with_another_value(
+    Scene::new().with_denial("limits.memory=400Mi,requests.cpu=100m", crashed("app", "exited with code 1")),
+    ONLY_TO_RUN
+)]
 #[case::usage(Scene::new().with_usage(), ONLY_WARNINGS)]
 #[case::minimum(Scene::new().with_minimum(), ONLY_WARNINGS)]
 #[case::not_checked(Scene::new().with_unread_fact(), ONLY_WARNINGS)]

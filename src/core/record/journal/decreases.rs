@@ -62,6 +62,15 @@ impl RunStarted {
 }
 
 impl Run {
+    /// The run as a prompt shows its rollback: without the values that stay.
+    pub(crate) fn keeping(mut self, kept: Vec<KeptValue>) -> Self {
+        let mut target = self.started.target.settings().collect::<Vec<_>>();
+        self.started.kept = kept;
+        target.retain(|value| !self.started.keeps(&value.slot));
+        self.started.target = target.into_iter().collect();
+        self
+    }
+
     /// Whether a user has asked for the rollback that is under way. Only such a rollback may keep a value.
     pub(crate) const fn is_undoing_on_request(&self) -> bool {
         matches!(self.stage, Stage::RollingBack { cause: Cause::Requested { .. }, is_abort: false, .. })

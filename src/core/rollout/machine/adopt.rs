@@ -74,14 +74,7 @@ impl Rollout {
         let is_undoing = self.adopting.has_failed;
         let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
         match response {
-            AdoptionOutcome::Planned(adoption) => {
-                let progress = self.guard_plan(&adoption, observation, out);
-                if progress.blocks() {
-                    return progress;
-                }
-                self.record(out, Entry::Adopting(adoption));
-                return Progress::Changed;
-            }
+            AdoptionOutcome::Planned(adoption) => return self.begin_adoption(adoption, observation, out),
             AdoptionOutcome::Stuck(message) if is_undoing => {
                 self.stop(StopReason::Refused { message }, observation);
                 return Progress::Waiting;
@@ -119,6 +112,20 @@ impl Rollout {
             }
         }
         self.give_up_adoption(observation, out)
+    }
+
+    fn begin_adoption(
+        &mut self,
+        plan: Box<Adoption>,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
+        let progress = self.guard_plan(&plan, observation, out);
+        if progress.blocks() {
+            return progress;
+        }
+        self.record(out, Entry::Adopting(plan));
+        Progress::Changed
     }
 
     /// Reports how an adoption differs from a normal template change.

@@ -35,7 +35,7 @@ pub(super) enum Checkpoint {
     Step,
     /// The run is about to call its values validated.
     AfterSteps,
-    Keep,
+    Persist,
     Undo,
 }
 
@@ -112,10 +112,10 @@ impl Checkpoint {
     const fn query(self, write: Write) -> HazardQuery {
         let wanted = match self {
             Self::Step => Wanted::STEP,
-            Self::AfterSteps | Self::Keep => Wanted::HEAPS,
+            Self::AfterSteps | Self::Persist => Wanted::HEAPS,
             Self::Undo => Wanted::ALL,
         };
-        HazardQuery { write, wanted, rereads_workload: matches!(self, Self::Step | Self::Keep) }
+        HazardQuery { write, wanted, rereads_workload: matches!(self, Self::Step | Self::Persist) }
     }
 }
 
@@ -154,13 +154,13 @@ impl Rollout {
     }
 
     /// A template change that has begun is always completed, and the steps of an adoption are not interrupted.
-    pub(super) fn guard_keeping(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+    pub(super) fn guard_persisting(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let has_begun =
             self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
         if has_begun || !matches!(self.adopting.new_pods, NewPods::Unchecked | NewPods::Passed) {
             return Progress::Continue;
         }
-        self.guard(Checkpoint::Keep, observation, out)
+        self.guard(Checkpoint::Persist, observation, out)
     }
 
     /// The plan of an adoption has a newer template than any observation.
@@ -176,9 +176,9 @@ impl Rollout {
 
         let mut current = workload.clone();
         current.template.extend(block_values(&plan.previous));
-        let write = self.write_at(Checkpoint::Keep, &current, observation);
+        let write = self.write_at(Checkpoint::Persist, &current, observation);
         let found = self.find_hazards(&write, &current, &Readings::default(), observation);
-        self.respond(&found, self.path_at(Checkpoint::Keep), observation, out)
+        self.respond(&found, self.path_at(Checkpoint::Persist), observation, out)
     }
 
     /// Reads the facts, and responds to the hazards.
@@ -207,7 +207,7 @@ impl Rollout {
             workload.map(|workload| self.find_hazards(&write, workload, &readings, observation)).unwrap_or_default();
         let progress = self.respond(&found, path, observation, out);
         if checkpoint == Checkpoint::Undo {
-            self.keep_values(&found, &write, observation, out);
+            return self.keep_values(&found, write, observation, out);
         }
         if let Some(guard) = &mut self.guard {
             guard.passed = Some((checkpoint, now));
@@ -239,7 +239,7 @@ impl Rollout {
         let replicas = replicas(workload, observation);
         match checkpoint {
             Checkpoint::Step | Checkpoint::AfterSteps => Write::of_steps(&self.run, &replicas),
-            Checkpoint::Keep => {
+            Checkpoint::Persist => {
                 Write::new(&self.values_for_template(observation), [], std::slice::from_ref(&workload.template))
             }
             Checkpoint::Undo => rollback_write(&self.run, workload, &replicas),
@@ -251,10 +251,10 @@ impl Rollout {
         let follows_rollback = self.history.runs.last().is_some_and(|run| run.outcome.cause().is_some());
         match checkpoint {
             Checkpoint::Step | Checkpoint::AfterSteps => WritePath::Continue,
-            Checkpoint::Keep if follows_rollback && self.run.started.task.is_adoption() => {
+            Checkpoint::Persist if follows_rollback && self.run.started.task.is_adoption() => {
                 WritePath::DeployUndo { returns_to_run: false }
             }
-            Checkpoint::Keep => WritePath::Keep,
+            Checkpoint::Persist => WritePath::Persist,
             Checkpoint::Undo => WritePath::Undo { returns_to_run: false },
         }
     }
@@ -301,17 +301,18 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Progress {
-        let first_with = |response| found.iter().rfind(|hazard| hazard.response(path) == response);
+        // Those of a memory limit come last, and are the most serious.
+        let last_with = |response| found.iter().rfind(|hazard| hazard.response(path) == response);
 
-        if let Some(hazard) = first_with(Response::RollBack) {
+        if let Some(hazard) = last_with(Response::RollBack) {
             self.roll_back(Cause::UnsafeDecrease { message: hazard.to_string() }, observation, out);
             return Progress::Changed;
         }
-        if let Some(hazard) = first_with(Response::Stop) {
+        if let Some(hazard) = last_with(Response::Stop) {
             self.stop(StopReason::Refused { message: hazard.with_remedy() }, observation);
             return Progress::Waiting;
         }
-        if let Some(hazard) = first_with(Response::Refuse) {
+        if let Some(hazard) = last_with(Response::Refuse) {
             return self.refuse_to_keep(hazard.with_remedy(), "", observation, out);
         }
 
@@ -326,21 +327,27 @@ impl Rollout {
         Progress::Continue
     }
 
-    /// Records what the rollback must not lower, and lets it lower the rest.
-    fn keep_values(&mut self, found: &[Hazard], write: &Write, observation: &Observation<'_>, out: &mut PendingOutput) {
+    /// Records what the rollback must not lower. The rest is then judged again, because admission may reject a lower request
+    /// beside a limit that stays.
+    fn keep_values(
+        &mut self,
+        found: &[Hazard],
+        write: Write,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Progress {
         let pods = observation.pods.values().collect::<Vec<_>>();
-        let values = kept_values(found, self.path_at(Checkpoint::Undo), write, &pods);
-        let mut write = write.clone();
+        let values = kept_values(found, self.path_at(Checkpoint::Undo), &write, &pods);
         if !values.is_empty() {
             self.record(out, Entry::ValuesKept { values });
             self.reconcile_pods(self.run.pods.keys().cloned().collect(), observation, out);
-            write.lowered_in_place =
-                write.lowered_in_place.settings().filter(|value| !self.run.started.keeps(&value.slot)).collect();
+            return Progress::Changed;
         }
 
         if let Some(guard) = &mut self.guard {
             guard.undo = Some(write);
         }
+        Progress::Continue
     }
 }
 

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::current_wait::current_wait;
 use super::pods::counts::PodCounts;
-use super::pods::patches;
+use super::pods::patches::{self, PatchLimits};
 use super::pods::pod_reconciler::{PodReconciler, reconcile_pod};
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
@@ -24,6 +24,9 @@ use crate::core::rollout::event::PodEvent;
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::run_result::{PodResult, RunResult};
 use crate::core::rollout::wait_reason::WaitingOn;
+
+/// An inspection uses only the blockers of the next patches.
+const NO_LIMITS: PatchLimits = PatchLimits { concurrency: usize::MAX, holds_decreases: false };
 
 /// A snapshot of a run and its pods.
 #[derive(Clone, PartialEq, Debug)]
@@ -88,15 +91,8 @@ pub(crate) fn inspect_run(
     };
     rollout.pods = uids.into_iter().filter_map(inspect_pod).collect();
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
-    // Only the blockers are used, so the number of concurrent requests is unlimited.
-    let batch = patches::next_patches(
-        &rollout.run,
-        &rollout.pods,
-        &rollout.counts,
-        patches::PatchLimits { concurrency: usize::MAX, holds_decreases: false },
-        server_minor,
-        observation,
-    );
+    let batch =
+        patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, NO_LIMITS, server_minor, observation);
     let waiting = if outcome.is_none() { current_wait(&rollout, observation, &batch.blockers) } else { None };
     let waiting = waiting.map(|waiting| with_fallback_start(waiting, &rollout.run, observation.now));
     let touched =

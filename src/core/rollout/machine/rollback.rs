@@ -10,13 +10,13 @@ use super::pods::selection;
 use super::pods::state::PodProgress;
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::preflight::hazards::{Write, was_killed_since};
+use crate::core::preflight::hazards::was_killed_since;
 use crate::core::record::evidence::problem::NamedPod;
-use crate::core::record::journal::Entry;
+use crate::core::record::journal::{Entry, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::startup::StartupCheck;
-use crate::core::rollout::control::resized_pods;
+use crate::core::rollout::control::{lowered_by_rollback, resized_pods};
 use crate::core::rollout::event::Event;
 use crate::core::rollout::final_check::rollback::ChangedValues;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
@@ -61,12 +61,9 @@ impl Rollout {
         let has_just_begun = out.entries.iter().any(|entry| matches!(entry, Entry::RollbackStarted { .. }));
         self.adopting.awaits_policy_removal = has_just_begun && self.adopting.has_pending_policy;
 
-        if self.run.is_undoing_on_request() && self.guard(Checkpoint::Undo, observation, out).blocks() {
-            // Their increases need not wait. With an adoption, the template comes first.
-            if self.run.adoption.is_none() {
-                self.roll_back_inheriting_pods(observation, out);
-            }
-            return Progress::Waiting;
+        let progress = self.guard_undo(observation, out);
+        if progress.blocks() {
+            return progress;
         }
 
         let keeps_adoption = self.run.keeps_adoption();
@@ -111,11 +108,29 @@ impl Rollout {
         Progress::Changed
     }
 
+    fn guard_undo(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        if !self.run.is_undoing_on_request() {
+            return Progress::Continue;
+        }
+
+        let progress = self.guard(Checkpoint::Undo, observation, out);
+        // The increases of newer pods need not wait either. With an adoption, the template comes first.
+        if progress == Progress::Waiting && self.run.adoption.is_none() {
+            self.roll_back_inheriting_pods(observation, out);
+        }
+        progress
+    }
+
     /// Gives the pods time to show whether they can run with the values that a requested rollback has lowered. One that the
     /// rollback restarts or rescues may need longer to become ready.
     fn awaits_lowered_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        let Some(write) = self.lowering_rollback() else { return false };
-        let may_recover = write.has_increase;
+        let Some(write) = self.guard.as_ref().and_then(|guard| guard.undo.as_ref()) else { return false };
+        let was_lowered = self.was_lowered_by_earlier_process();
+        if write.lowered_in_place.is_empty() && !was_lowered {
+            return false;
+        }
+
+        let may_recover = write.has_increase || was_lowered;
         let mut restored = self.pods.values().filter(|pod| pod.progress == PodProgress::Restored).peekable();
         if restored.peek().is_none() {
             return false;
@@ -128,9 +143,10 @@ impl Rollout {
         !out.deadlines.has_elapsed(since, wait)
     }
 
-    /// The write of a requested rollback, if it lowers a value of a running pod.
-    fn lowering_rollback(&self) -> Option<&Write> {
-        self.guard.as_ref()?.undo.as_ref().filter(|write| !write.lowered_in_place.is_empty())
+    /// The pods no longer show what an interrupted rollback has lowered.
+    fn was_lowered_by_earlier_process(&self) -> bool {
+        let is_resumed = matches!(self.run.stage, Stage::RollingBack { since, .. } if self.run.resumed > Some(since));
+        is_resumed && lowered_by_rollback(&self.run).settings().any(|value| !self.run.started.keeps(&value.slot))
     }
 
     /// The restored pods that are not ready with the lower values, or were OOM-killed with them, by name.

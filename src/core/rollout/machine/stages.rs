@@ -397,7 +397,7 @@ impl Rollout {
             self.end(RunOutcome::ValidatedWithoutPersistence, out);
             return Progress::Changed;
         }
-        let progress = self.guard_keeping(observation, out);
+        let progress = self.guard_persisting(observation, out);
         if progress.blocks() {
             return progress;
         }

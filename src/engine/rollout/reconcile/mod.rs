@@ -185,25 +185,11 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
             // Restart the loop: the cached state may be stale, or the write may have set `stop`.
             continue;
         }
-        let responses = std::mem::take(&mut state.responses);
         // While disconnected, changes and results stay queued.
         let connected = state.outage().is_none();
         let changed = if connected { state.cache.take_changed() } else { None };
-        let (measured, persist_outcome) =
-            if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
-        let adoption = state.adoption_outcome.take_if(|_| connected);
-        let readings = state.readings.take_if(|_| connected);
-        let (changed, startup) = (changed.as_ref(), state.startup_response.take());
         let started = Instant::now();
-        let observed = Observation {
-            changed,
-            measured,
-            persist_outcome,
-            adoption,
-            startup,
-            readings,
-            ..state.observation(responses)
-        };
+        let observed = Observation { changed: changed.as_ref(), ..state.take_observation(connected) };
         let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
@@ -396,6 +382,17 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             stop: self.shutdown.reason(),
             ..Observation::new(self.runner.clock.now(), &self.cache.pods, &self.cache.workload)
         }
+    }
+
+    /// The observation with the queued results.
+    fn take_observation(&mut self, is_connected: bool) -> Observation<'_> {
+        let responses = std::mem::take(&mut self.responses);
+        let startup = self.startup_response.take();
+        let measured = self.measured.take_if(|_| is_connected);
+        let persist_outcome = self.persist_outcome.take_if(|_| is_connected);
+        let adoption = self.adoption_outcome.take_if(|_| is_connected);
+        let readings = self.readings.take_if(|_| is_connected);
+        Observation { measured, persist_outcome, adoption, startup, readings, ..self.observation(responses) }
     }
 
     fn outage(&self) -> Option<&ApiOutage> {

@@ -267,7 +267,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             parent_lease = self.ensure_no_related_run(workload).await?;
         }
         let (mut entries, resumed) = journal.record.with_resumed_entry(entries);
-        entries.extend(request.reconfirmation().filter(|_| resumed));
+        entries.extend(request.reconfirmation());
         if !entries.is_empty() {
             let write = self.write_first_entries(&mut journal, entries, lease, report);
             // If the write is abandoned, its outcome is unknown, but no pod was patched.

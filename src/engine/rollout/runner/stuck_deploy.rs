@@ -6,11 +6,11 @@ use crate::cluster::adopt::WriteOutcome;
 use crate::core::base::level::Level;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
-use crate::core::preflight::hazards::{Wanted, WritePath, kept_values};
-use crate::core::record::journal::Entry;
+use crate::core::preflight::hazards::Wanted;
+use crate::core::record::journal::{Entry, KeptValue};
 use crate::core::rollout::adopt::AdoptionWrite;
 use crate::core::rollout::event::Event;
-use crate::core::rollout::undo::rollback_write;
+
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 use crate::engine::hazards::{HazardReader, Subject};
 use crate::engine::journal::{AppendResult, Journal};
@@ -54,20 +54,30 @@ impl<S: Store + Sync> Runner<'_, S> {
         }
     }
 
-    /// This write precedes the state machine, so its decreases are judged here. Returns whether it may go ahead.
+    /// This write precedes the state machine, so its decreases are judged here, again after each value that must stay. Returns
+    /// whether it may go ahead.
     async fn record_kept_values(&self, journal: &mut Journal, workload: &WorkloadView, pods: &[PodView]) -> bool {
-        let Some(run) = journal.record.active() else { return false };
-        let subject = Subject::new(workload, pods, &journal.record);
-        let replicas = subject.replicas();
-        let write = rollback_write(run, workload, &replicas);
-        let found = HazardReader { cluster: self.cluster, clock: self.clock }.find(&subject, &write, Wanted::ALL).await;
+        loop {
+            let values = self.values_to_keep(Subject::new(workload, pods, &journal.record)).await;
+            if values.is_empty() {
+                return true;
+            }
 
-        let values = kept_values(&found, WritePath::Undo { returns_to_run: false }, &write, &replicas);
-        if values.is_empty() {
-            return true;
+            let appended =
+                journal.append(self.store, vec![Entry::ValuesKept { values }], self.clock.now(), |_| {}).await;
+            if !matches!(appended, Ok(AppendResult::Done)) {
+                return false;
+            }
         }
-        let appended = journal.append(self.store, vec![Entry::ValuesKept { values }], self.clock.now(), |_| {}).await;
-        matches!(appended, Ok(AppendResult::Done))
+    }
+
+    async fn values_to_keep(&self, subject: Subject<'_>) -> Vec<KeptValue> {
+        let Some(run) = subject.record.active() else { return Vec::new() };
+        let returns_to_run = false;
+        HazardReader { cluster: self.cluster, clock: self.clock }
+            .of_rollback(subject, run, returns_to_run, Wanted::ALL)
+            .await
+            .kept
     }
 
     async fn write_template(

@@ -328,6 +328,7 @@ impl Rollout {
         let target = self.template_target(observation);
         let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod));
         let outdated = outdated.filter_map(|(uid, _)| observation.pods.get(uid));
+        let outdated = outdated.filter(|pod| self.run.raised_by_hand(pod).is_none());
         // An injected container of a new pod never has the values.
         let outdated =
             outdated.filter(|pod| !contains_values(&pod.desired_of(target.keys()), &target)).collect::<Vec<_>>();
