@@ -139,10 +139,11 @@ mod tests {
     }
 
     #[test]
-    fn promql_implies_its_evaluator_and_no_flags_give_no_patch() {
+    fn promql_adds_a_query_and_no_flags_give_no_patch() {
         assert_eq!(AnalysisFlags::default().patch(), None);
         let flags = AnalysisFlags { promql: vec![parse_promql("e>1=q").unwrap()], ..AnalysisFlags::default() };
         let patch = flags.patch().unwrap();
-        assert_eq!(patch.evaluators.unwrap()[0].name, "promql");
+        assert_eq!(patch.evaluators, None);
+        assert_eq!(patch.added_queries, flags.promql);
     }
 }

@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use super::caveats::Detail;
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
+use crate::core::analysis::evaluators::promql;
 use crate::core::model::resources::restrict_to_keys;
 use crate::core::model::suggestion::{Purpose, Suggestion, Verb};
 use crate::core::record::run::cause::Cause;
@@ -202,7 +203,10 @@ const fn is_held(result: &RunResult) -> bool {
 }
 
 fn skip_note(result: &RunResult) -> Option<String> {
-    is_held(result).then(|| "With --skip-analysis, the run resumes without this verdict.".to_owned())
+    let Conclusion::Stopped(StopReason::Inconclusive { evaluator, .. }) = &result.conclusion else { return None };
+    let correction =
+        if promql::is_custom(evaluator) { "To correct the query, repeat the rollout with the new one. " } else { "" };
+    Some(format!("{correction}With --skip-analysis, the run resumes without this verdict."))
 }
 
 fn denial_note(result: &RunResult) -> Option<String> {
