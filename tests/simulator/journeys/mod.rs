@@ -13,6 +13,7 @@ mod clones;
 mod cluster;
 mod connection;
 mod evict;
+mod evidence;
 mod export;
 mod first_steps;
 mod fleet;
