@@ -103,7 +103,7 @@ impl KubeCluster {
             workload_manager: (if field_manager == FIELD_MANAGER { WORKLOAD_MANAGER } else { field_manager })
                 .to_owned(),
             interner: StringInterner::default(),
-            capacity: NodeCapacityCache::default(),
+            capacity: NodeCapacityCache::new(connection.is_snapshot),
             preemptions: Arc::default(),
             services: Arc::default(),
             prometheus_hint: Arc::default(),

@@ -17,7 +17,7 @@ mod options;
 pub(crate) mod proxy;
 mod request_path;
 pub(crate) mod response_cache;
-mod snapshot;
+pub(crate) mod snapshot;
 pub(crate) mod tls;
 pub(crate) mod transport;
 pub(crate) mod warnings;

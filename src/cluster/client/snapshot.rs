@@ -27,7 +27,7 @@ use crate::cluster::cache::ttl_cache::TtlCache;
 const MAX_SINGLE_READS: usize = 3;
 
 /// Longer than any command plans.
-const LIFETIME: Duration = Duration::from_hours(24);
+pub(crate) const LIFETIME: Duration = Duration::from_hours(24);
 
 struct Snapshot {
     middleware: Arc<Middleware>,

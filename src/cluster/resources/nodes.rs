@@ -16,6 +16,7 @@ use serde_json::Value;
 use super::{node_autoscalers, workloads};
 use crate::cluster::cache::node_informer::NodeInformer;
 use crate::cluster::cache::ttl_cache::{DEFAULT_TTL, TtlCache};
+use crate::cluster::client::snapshot::LIFETIME as SNAPSHOT_LIFETIME;
 use crate::cluster::wire::partial_pod::{Container, ContainerStatus, Meta, PartialPod, PartialResources, Quantities};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::core::model::pod::effective_resources::effective_resources;
@@ -31,6 +32,8 @@ const MAX_CONCURRENT_READS: usize = 10;
 pub struct NodeCapacityCache {
     capacities: Arc<TtlCache<CacheKey, NodeCapacity>>,
     node_list: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
+    /// Only for a snapshot, which lists the pods of each node once.
+    pod_lists: Option<Arc<TtlCache<PodListKey, Option<Arc<[PartialPod]>>>>>,
     /// Enabled only for fleets.
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
@@ -39,7 +42,18 @@ pub struct NodeCapacityCache {
 /// which differ by namespace if the user cannot list them cluster-wide.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct PodListKey {
+    node: Arc<str>,
+    /// `None` for all namespaces.
+    namespace: Option<String>,
+}
+
 impl NodeCapacityCache {
+    pub(crate) fn new(is_snapshot: bool) -> Self {
+        Self { pod_lists: is_snapshot.then(Arc::default), ..Self::default() }
+    }
+
     /// All nodes; `None` if there are more than `limit` or they cannot be listed.
     pub async fn list(&self, client: &Client, limit: u32) -> Option<Arc<[Value]>> {
         let list = async {
@@ -69,7 +83,7 @@ impl NodeCapacityCache {
         let reads = futures::stream::iter(names).map(|name| {
             let from_informer = informer_capacities.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
-            let from_api = read_node(client, namespace, name, &pdbs, detail);
+            let from_api = self.read_node(client, namespace, name, &pdbs, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
             let clone_if_cacheable = move |capacity: &NodeCapacity| {
                 (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
@@ -86,6 +100,57 @@ impl NodeCapacityCache {
         });
         reads.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await
     }
+
+    async fn read_node(
+        &self,
+        client: &Client,
+        namespace: &str,
+        name: Arc<str>,
+        pdbs: &[PodDisruptionBudget],
+        detail: NodeDetail,
+    ) -> Option<NodeCapacity> {
+        // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
+        let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
+        let node = async { node_capacity(&client.request(request).await.ok()?) };
+        if detail == NodeDetail::Allocatable {
+            return node.await;
+        }
+        let (node, cluster_wide) = tokio::join!(node, self.pods_on(client, &name, None));
+        let node = node?;
+        let has_all_pods = cluster_wide.is_some();
+        let pods = match cluster_wide {
+            Some(pods) => pods,
+            // Fall back to the namespace if the user cannot list pods cluster-wide.
+            None => self.pods_on(client, &name, Some(namespace)).await?,
+        };
+        let mut node_pods = pods.iter().filter_map(|pod| node_pod(pod, pdbs)).collect::<Vec<_>>();
+        if detail == NodeDetail::Preemption {
+            // An empty `spec.nodeName` selects the pods that are not bound yet.
+            let params = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
+            let nominated = PodsApi::all_namespaces(client)
+                .list(&params)
+                .await
+                .ok()
+                .and_then(|page| page.items)
+                .unwrap_or_default();
+            let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
+            node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
+        }
+        let allowed = |pdb: &PodDisruptionBudget| pdb.status.as_ref().and_then(|status| status.disruptions_allowed);
+        let disruptions_allowed = pdbs.iter().map(|pdb| allowed(pdb).unwrap_or_default().into()).collect();
+        Some(NodeCapacity { pods: node_pods, has_all_pods, disruptions_allowed, ..node })
+    }
+
+    async fn pods_on(&self, client: &Client, node: &Arc<str>, namespace: Option<&str>) -> Option<Arc<[PartialPod]>> {
+        let api =
+            namespace.map_or_else(|| PodsApi::all_namespaces(client), |namespace| PodsApi::new(client, namespace));
+        let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+        let list = async { Some(api.list(&on_node).await.ok()?.items.unwrap_or_default().into()) };
+        let Some(lists) = &self.pod_lists else { return list.await };
+
+        let key = PodListKey { node: Arc::clone(node), namespace: namespace.map(str::to_owned) };
+        lists.get_unless_loading(key, SNAPSHOT_LIFETIME, list).await?
+    }
 }
 
 /// Lists PDBs in all namespaces, falling back to `namespace`.
@@ -96,42 +161,6 @@ async fn list_pdbs(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget>
         Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&params).await,
     };
     list.map(|list| list.items).unwrap_or_default()
-}
-
-async fn read_node(
-    client: &Client,
-    namespace: &str,
-    name: Arc<str>,
-    pdbs: &[PodDisruptionBudget],
-    detail: NodeDetail,
-) -> Option<NodeCapacity> {
-    // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
-    let request = Request::new(Node::url_path(&(), None)).get(&name, &GetParams::default()).ok()?;
-    let node = async { node_capacity(&client.request(request).await.ok()?) };
-    if detail == NodeDetail::Allocatable {
-        return node.await;
-    }
-    let on_node = ListParams::default().fields(&format!("spec.nodeName={name}"));
-    let pods_api = PodsApi::all_namespaces(client);
-    let (node, cluster_wide) = tokio::join!(node, pods_api.list(&on_node));
-    let node = node?;
-    let has_all_pods = cluster_wide.is_ok();
-    let pods = match cluster_wide {
-        Ok(pods) => pods,
-        // Fall back to the namespace if the user cannot list pods cluster-wide.
-        Err(_) => PodsApi::new(client, namespace).list(&on_node).await.ok()?,
-    };
-    let mut node_pods = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, pdbs)).collect::<Vec<_>>();
-    if detail == NodeDetail::Preemption {
-        // An empty `spec.nodeName` selects the pods that are not bound yet.
-        let params = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
-        let nominated = pods_api.list(&params).await.ok().and_then(|page| page.items).unwrap_or_default();
-        let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
-        node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
-    }
-    let allowed = |pdb: &PodDisruptionBudget| pdb.status.as_ref().and_then(|status| status.disruptions_allowed);
-    let disruptions_allowed = pdbs.iter().map(|pdb| allowed(pdb).unwrap_or_default().into()).collect();
-    Some(NodeCapacity { pods: node_pods, has_all_pods, disruptions_allowed, ..node })
 }
 
 /// Converts a node, without its pods.
