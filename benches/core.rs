@@ -162,6 +162,7 @@ fn started_rollout(count: usize) -> Rollout {
         confirmed: None,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
+        contested_nodes: BTreeSet::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

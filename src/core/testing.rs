@@ -99,6 +99,7 @@ pub(crate) fn run_started() -> RunStarted {
         confirmed: None,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
+        contested_nodes: BTreeSet::new(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -146,6 +146,7 @@ impl RecordBuilder {
             confirmed: None,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
+            contested_nodes: BTreeSet::new(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,

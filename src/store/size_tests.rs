@@ -71,6 +71,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         confirmed: None,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
+        contested_nodes: [].into(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

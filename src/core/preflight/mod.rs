@@ -392,6 +392,7 @@ impl PreflightReport {
             confirmed: Some(self.confirmed.clone()),
             kept: Vec::new(),
             replaced_queries: Vec::new(),
+            contested_nodes: BTreeSet::new(),
             job: None,
             known_rollback: None,
             template_revisions: self.record.new_revisions_of(&self.workload),

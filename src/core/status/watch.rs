@@ -267,6 +267,7 @@ mod tests {
             confirmed: None,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
+            contested_nodes: [].into(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,

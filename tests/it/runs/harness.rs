@@ -325,6 +325,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         confirmed: None,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
+        contested_nodes: [].into(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -262,6 +262,9 @@ pub struct RunStarted {
     /// The custom queries that it had before a correction, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced_queries: Vec<PromqlCheck>,
+    /// The nodes that had room for this workload, but not for all workloads of the command.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub contested_nodes: BTreeSet<Box<str>>,
     /// Identifies the Job whose pod started the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,

@@ -259,6 +259,7 @@ impl Record {
             confirmed: None,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
+            contested_nodes: [].into(),
             resized_by_hand: ContainerResources::new(),
             unwell_pods: UnwellPods::Skipped,
             job: None,

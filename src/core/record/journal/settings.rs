@@ -32,6 +32,7 @@
 //! | `toRun` | 0.10.0 | an undo takes back only the amounts of its target |
 //! | `confirmed` | 0.11.0 | a grown heap, a new OOM kill and a pod that was raised by hand only get a warning |
 //! | `replacedQueries` | 0.11.0 | the run has had only the queries of its policy |
+//! | `contestedNodes` | 0.11.0 | a resize that stays Deferred denies the values |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

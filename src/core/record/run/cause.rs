@@ -26,6 +26,9 @@ pub enum Cause {
         message: String,
         #[serde(with = "duration_text")]
         waited: Duration,
+        /// The node had room for this workload, but not for all workloads of the command.
+        #[serde(default, rename = "contested", skip_serializing_if = "std::ops::Not::not")]
+        is_contested: bool,
     },
     /// An eviction did not complete, or no replacement pod became ready in time.
     NotReplaced {
@@ -163,8 +166,8 @@ impl Cause {
             Self::ResizeFailed { message, .. } => !lacks_statistics(message),
             // A kubelet that never saw the values says nothing about them.
             Self::ResizeTimeout { state, .. } => *state != StalledState::Unacknowledged,
+            Self::DeferredTooLong { is_contested, .. } => !is_contested,
             Self::Infeasible { .. }
-            | Self::DeferredTooLong { .. }
             | Self::NotReplaced { .. }
             | Self::Refused { .. }
             | Self::Diverged { .. }
@@ -241,9 +244,10 @@ impl fmt::Display for Cause {
             Self::Infeasible { pod, message } => {
                 write!(f, "pod {pod}: Infeasible on its node: {}", shorten_capacity_error(message))
             }
-            Self::DeferredTooLong { pod, message, waited } => {
+            Self::DeferredTooLong { pod, message, waited, is_contested } => {
                 let message = shorten_capacity_error(message);
-                write!(f, "pod {pod}: still Deferred after {}: {message}", format_wait(waited))
+                let others = if *is_contested { "; other workloads of the command have taken the room" } else { "" };
+                write!(f, "pod {pod}: still Deferred after {}: {message}{others}", format_wait(waited))
             }
             Self::NotReplaced { pod, message, waited } => {
                 write!(f, "pod {pod}: {message} after {}", format_wait(waited))

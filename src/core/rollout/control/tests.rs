@@ -39,6 +39,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         confirmed: None,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
+        contested_nodes: [].into(),
         resized_by_hand: ContainerResources::new(),
         unwell_pods: UnwellPods::Skipped,
         job: None,

@@ -140,7 +140,7 @@ impl PodReconciler<'_> {
             return PodTransition::failed(PodState::Chosen, cause);
         }
         if let PodProgress::Resizing(state) = &pod.progress {
-            return self.evaluate_resizing(name, state, (pod.since, attempt_started), deadlines);
+            return self.evaluate_resizing(view, state, (pod.since, attempt_started), deadlines);
         }
         // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
         if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
@@ -170,15 +170,16 @@ impl PodReconciler<'_> {
         PodTransition::Unchanged
     }
 
-    /// Timeouts of a resize in flight. `pod` is the pod's name.
+    /// Timeouts of a resize in flight.
     fn evaluate_resizing(
         &self,
-        pod: Box<str>,
+        view: &PodView,
         state: &ResizeState,
         (state_since, attempt_started): (ConnectedInstant, ConnectedInstant),
         deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
+        let pod = view.name.clone();
         match state {
             ResizeState::Infeasible(message) => {
                 self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: message.to_string() })
@@ -188,7 +189,9 @@ impl PodReconciler<'_> {
                     return PodTransition::Unchanged;
                 }
                 let (message, waited) = (message.to_string(), self.now.since(state_since));
-                self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
+                let is_contested =
+                    view.node.as_deref().is_some_and(|node| self.run.started.contested_nodes.contains(node));
+                self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited, is_contested })
             }
             ResizeState::Failed(message) => {
                 // Statistics may still arrive.
