@@ -344,7 +344,7 @@ impl Session {
         resolve(environment, output.progress, format, output.color)
     }
 
-    pub fn screen<E: 'static>(&self, reporter: fn(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
+    pub fn screen<E: 'static>(&self, reporter: impl FnOnce(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
         Screen::new(reporter(self.mode(), self.streams()), self.clock.clone()).embedded(self.is_embedded)
     }
 

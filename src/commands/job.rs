@@ -29,7 +29,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::policy::Pause;
 use crate::core::record::startup::StartupMode;
-use crate::core::rollout::fleet::{MaxFailed, Parallel};
+use crate::core::rollout::fleet::{MaxFailed, Parallel, common_cause};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
@@ -65,6 +65,9 @@ pub struct JobArgs {
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
+    /// Go on after failed workloads, until at least five have failed, and more than a quarter of all
+    #[arg(long, help_heading = DEFAULT_HEADING, conflicts_with = "max_failed")]
+    pub keep_going: bool,
     /// A kapr image that the nodes can pull (release/image builds one)
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "IMAGE", default_value = DEFAULT_IMAGE)]
     pub image: String,
@@ -74,6 +77,12 @@ pub struct JobArgs {
     /// A reason to store with each run
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
+}
+
+impl JobArgs {
+    fn failure_budget(&self, workloads: usize) -> usize {
+        if self.keep_going { common_cause::fixed_budget(workloads) } else { self.max_failed.resolve(workloads) }
+    }
 }
 
 fn validate_name(args: &JobArgs) -> CommandResult<()> {
@@ -98,7 +107,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
             CommandError::refused("the Job would lack some of the branch's values").hint("name the workloads for it")
         );
     }
-    let (mut specs, warnings) = fleet::pending_specs(targets, &clusters).await;
+    let (mut specs, warnings) = fleet::preview::pending_specs(targets, &clusters).await;
     session.warn(&warnings);
     if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
@@ -110,7 +119,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual);
-    let max_failed = args.max_failed.resolve(specs.len()).saturating_add(paused.clone().count()).min(specs.len());
+    let max_failed = args.failure_budget(specs.len()).saturating_add(paused.clone().count()).min(specs.len());
     if let Some(resume) = Suggestion::kapr("resume").on_each(paused.map(|spec| &spec.recommendation.workload)) {
         let resume = session.connection_flags.show(resume);
         write_stderr(&format!(

@@ -15,13 +15,15 @@ use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::Hint;
-use crate::engine::preflight::PreflightFailure;
+
 use crate::error::{CommandError, CommandResult};
 use crate::render::pull_request::plan::{PlannedRun, markdown};
 use crate::workflows::branch::file::other_values_warning;
+use crate::workflows::fleet::Options;
+use crate::workflows::fleet::preview::{Planned, Preview, Unplanned, plan_each};
 use crate::workflows::pipeline::dry_run::PlanSummary;
 use crate::workflows::pipeline::{Clusters, Coverage, Target};
-use crate::workflows::plans::{Planned, plan_each, print_plan};
+use crate::workflows::plans::print_plan;
 use crate::workflows::targets::{report_unchanged_branch, resolve};
 
 /// Show what a rollout would do, without changing anything
@@ -64,7 +66,9 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     let warnings = Vec::from_iter(Box::pin(branch_warning(&args, &targets, &clusters)).await?);
     clusters.sessions[0].warn(&warnings);
     if is_markdown {
-        let summary = Box::pin(print_markdown(&targets, &clusters, &coverage, &warnings, &prices)).await?;
+        let options = Options::rollout(&args, &targets, &coverage);
+        let preview = Box::pin(plan_each(targets, &clusters, options)).await?;
+        let summary = print_markdown(preview, &clusters, &coverage, &warnings, &prices)?;
         return Ok(summary.exit(exit_code, coverage.has_unread_values));
     }
     if report_unchanged_branch(&args, &targets, &clusters, &coverage)? {
@@ -88,33 +92,41 @@ async fn branch_warning(
     other_values_warning(session, &planned).await
 }
 
-async fn print_markdown(
-    targets: &[Target<'_>],
+fn print_markdown(
+    preview: Preview<'_>,
     clusters: &Clusters,
     coverage: &Coverage,
     warnings: &[Hint],
     prices: &PriceFlags,
 ) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
-    let mut plans = Vec::new();
     let mut problems =
         Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload, a namespace or a context".into()));
-    for Planned { session, spec, report } in plan_each(targets, clusters).await {
-        let report = match report {
-            Err(PreflightFailure::NotFound(error)) if targets.len() > 1 => {
-                problems.push(Hint::from(&error));
+    problems.extend(preview.stop_verdict.as_ref().map(Hint::from));
+    let warnings = [warnings, &preview.warnings()].concat();
+
+    let is_several = preview.plans.len() > 1;
+    let mut reports = Vec::new();
+    for Planned { session, spec, report, .. } in preview.plans {
+        match report {
+            Ok(report) => reports.push((session, spec, report)),
+            Err(Unplanned { error, is_missing: true }) if is_several => {
+                problems.push(error.message());
                 summary.is_refused = true;
-                continue;
             }
-            report => report?,
-        };
+            Err(unplanned) => return Err(unplanned.error),
+        }
+    }
+
+    let mut plans = Vec::new();
+    for (session, spec, report) in &reports {
         summary.is_refused |= !report.errors(spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
         plans.push(PlannedRun { context, spec, report });
     }
     let flags = shared_flags(&clusters.sessions);
-    let text = markdown(&coverage.reviews, &plans, &problems, warnings, prices.prices().as_ref(), &flags);
+    let text = markdown(&coverage.reviews, &plans, &problems, &warnings, prices.prices().as_ref(), &flags);
     print(&text)?;
     Ok(summary)
 }

@@ -48,7 +48,7 @@ use self::format::json::Json;
 use self::rollout::caveats::Detail;
 use self::rollout::plain::Plain;
 use self::rollout::summary::Summary;
-use self::rollout::view_model::RunViewModel;
+use self::rollout::view_model::{Position, RunViewModel};
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
@@ -87,7 +87,13 @@ pub struct Streams {
 
 /// The reporter of a run.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
-    let view = RunViewModel::new(streams.watching, streams.flags.clone());
+    reporter_at(None, mode, streams)
+}
+
+/// The reporter of a run that may be one of a sequence.
+pub(crate) fn reporter_at(position: Option<Position>, mode: Mode, streams: Streams) -> Box<dyn Reporter> {
+    let mut view = RunViewModel::new(streams.watching, streams.flags.clone());
+    view.position = position;
     let flags = streams.flags.clone();
     let detail = Detail::new(streams.is_wide, (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns)));
     select_reporter(mode, streams, view, Plain::new, Json::new, |sink| {

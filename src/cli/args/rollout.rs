@@ -10,7 +10,7 @@ use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
 use super::selection::SelectionArgs;
 use crate::core::preflight::RunSpec;
-use crate::core::rollout::fleet::Parallel;
+use crate::core::rollout::fleet::mode::ModeRequest;
 use crate::engine::preflight::PreflightDepth;
 
 /// Roll out a recommendation to the running pods of a workload as a canary
@@ -65,15 +65,15 @@ impl RolloutArgs {
         &self.recommendation.source.selection
     }
 
-    /// These arguments with the concurrency that `--verify` or a list implies for several workloads, if one does. In a
-    /// fleet, a refused workload does not stop the others.
-    pub(crate) fn with_implied_fleet<'a>(&self, mut specs: impl Iterator<Item = &'a RunSpec> + Clone) -> Option<Self> {
-        if self.fleet.parallel.is_some() || specs.clone().count() < 2 {
-            return None;
+    pub(crate) fn mode_request<'a>(&self, mut specs: impl Iterator<Item = &'a RunSpec> + Clone) -> ModeRequest {
+        ModeRequest {
+            workloads: specs.clone().count(),
+            parallel: self.fleet.parallel,
+            budget: self.fleet.budget(),
+            has_fleet_flag: self.fleet.is_set(),
+            is_listed: self.selection().is_listed(),
+            verifies: specs.any(|spec| spec.policy.verify),
         }
-        let of_verify = specs.any(|spec| spec.policy.verify).then_some(Parallel::Growing);
-        let parallel = of_verify.or_else(|| self.selection().is_listed().then_some(Parallel::Count(1)))?;
-        Some(Self { fleet: FleetArgs { parallel: Some(parallel), ..self.fleet.clone() }, ..self.clone() })
     }
 
     /// Whether the workloads that an earlier attempt has finished get no preflight.

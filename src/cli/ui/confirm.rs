@@ -14,12 +14,14 @@ use crate::render::prompt::Prompt;
 /// Prompts for confirmation unless `--yes` was given, and fails without a terminal. If the user declines, says that
 /// nothing was changed and returns `false`.
 pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
-    if yes {
-        return Ok(true);
-    }
+    Ok(yes || ask_or_exit(&prompt.into())? == PromptAnswer::Yes)
+}
+
+/// Prompts, and lets a signal end the process.
+pub(crate) fn ask_or_exit(prompt: &Prompt) -> CommandResult<PromptAnswer> {
     // The read below blocks this task, which therefore cannot react to a signal.
     let exit = signals::exit_at_first(" cancelled; this request changed nothing");
-    let answer = ask(&prompt.into()).map(|answer| answer == PromptAnswer::Yes);
+    let answer = ask(prompt);
     exit.inspect(JoinHandle::abort);
     answer
 }

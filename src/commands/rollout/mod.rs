@@ -6,6 +6,7 @@ use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::core::rollout::command_outcome::CommandOutcome;
+use crate::core::rollout::fleet::mode::View;
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::branch::rollout::print_review;
 use crate::workflows::fleet;
@@ -55,20 +56,14 @@ async fn execute(
     for review in &coverage.reviews {
         print_review(&clusters.sessions[0], review, None)?;
     }
-    if let Some(implied) = args.with_implied_fleet(targets.iter().filter_map(Target::spec)) {
-        let targets =
-            targets.iter().filter_map(|target| Some(Target::rollout(target.session, &implied, target.spec()?.clone())));
-        let mut options = fleet::Options::rollout(&implied, coverage);
-        options.is_implied = !args.fleet.is_set();
-        return Box::pin(fleet::confirm_and_execute(targets.collect(), clusters, options)).await;
-    }
+    let options = fleet::Options::rollout(args, &targets, coverage);
     match &targets[..] {
         [Target { session, operation: Operation::Rollout(_, spec), .. }] if args.follow => {
             follow::run(args, session, (**spec).clone()).await
         }
-        [only] if !args.fleet.is_set() => {
+        [only] if options.mode.view == View::EachRun => {
             Ok(CommandOutcome::Reported(only.execute_with_approvals(None, None).await?.outcome.exit()))
         }
-        _ => Box::pin(fleet::confirm_and_execute(targets, clusters, fleet::Options::rollout(args, coverage))).await,
+        _ => Box::pin(fleet::confirm_and_execute(targets, clusters, options)).await,
     }
 }

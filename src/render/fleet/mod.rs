@@ -16,7 +16,7 @@ mod tests;
 use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
-pub(crate) use self::plan::PlanTable;
+pub(crate) use self::plan::{KEEP_GOING_ADVICE, PlanTable, stop_verdict};
 use self::summary::Summary;
 use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::sink::Sink;

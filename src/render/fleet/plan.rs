@@ -7,6 +7,8 @@ use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Hint;
+use crate::core::model::workload::spans_namespaces;
+use crate::core::rollout::fleet::starts::Start;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::rollout::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
@@ -20,6 +22,8 @@ const MAX_PROMPT_ROWS: usize = 40;
 
 /// The most refusals, and the most warnings, that are listed.
 const MAX_NOTES: usize = 20;
+
+pub(crate) const KEEP_GOING_ADVICE: &str = "to roll out the others, name only them, or add --keep-going";
 
 pub(crate) struct PlanTable<'a> {
     pub items: &'a [FleetItem],
@@ -36,7 +40,16 @@ fn is_planned(item: &FleetItem) -> bool {
 }
 
 fn is_refused(item: &FleetItem) -> bool {
-    !is_planned(item) && !item.outcome.is_success()
+    !is_planned(item) && !item.outcome.is_success() && item.member.start != Start::HeldBack
+}
+
+/// Set if a refused workload keeps others from starting.
+pub(crate) fn stop_verdict(members: &[&FleetMember]) -> Option<String> {
+    let has_namespaces = spans_namespaces(members.iter().map(|member| &member.workload));
+    let refused = members.iter().find(|member| member.start == Start::StopsAll)?.workload.label(has_namespaces);
+    let has_others = members.iter().any(|member| member.start == Start::HeldBack);
+    has_others
+        .then(|| format!("the rollout would change no workload, because {refused} is refused; {KEEP_GOING_ADVICE}"))
 }
 
 impl PlanTable<'_> {
@@ -95,7 +108,9 @@ impl PlanTable<'_> {
             let source = planned().flat_map(|item| source_notices(&item.member));
             source.collect::<BTreeSet<_>>().into_iter().chain(caveats.brief(columns)).collect()
         };
-        [reasons.collect(), caveats, warnings.collect()].into_iter().flat_map(abridged).collect()
+        let shortages = planned().flat_map(|item| &item.member.shared_shortages).collect::<BTreeSet<_>>();
+        let shortages = shortages.into_iter().map(|shortage| format!("Warning: {shortage}"));
+        [reasons.collect(), caveats, warnings.collect(), shortages.collect()].into_iter().flat_map(abridged).collect()
     }
 
     /// A revert also takes back increases, which are then decreases.
@@ -129,7 +144,10 @@ impl PlanTable<'_> {
         let summary = format!("{symbol} {}, {effect}{}", parts.join(", "), requests_delta_text(delta));
         let time = (!self.min_duration.is_zero())
             .then(|| format!("  The rollout takes at least {}.", humantime::format_duration(self.min_duration)));
-        std::iter::once(summary).chain(time).collect()
+        // The error that follows the table of a rollout says the same.
+        let is_stopped = !self.is_abridged && self.items.iter().any(|item| item.member.start == Start::HeldBack);
+        let stop = is_stopped.then(|| format!("  A refused workload stops the rollout; {KEEP_GOING_ADVICE}."));
+        std::iter::once(summary).chain(time).chain(stop).collect()
     }
 }
 

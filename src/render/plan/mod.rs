@@ -1,11 +1,14 @@
 //! The plan as a table and as JSON.
 
+mod verdict;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub(crate) use self::verdict::Company;
 use super::format::document::Document;
 use super::preflight::and_more;
 use super::term::page::Page;
@@ -16,7 +19,7 @@ use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::operator_owner;
-use crate::core::preflight::capacity::Shortage;
+
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::preflight::runtime;
@@ -30,6 +33,7 @@ pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
     pub spec: &'a RunSpec,
     pub preflight: &'a PreflightReport,
+    pub company: Company<'a>,
     pub flags: &'a ConnectionFlags,
 }
 
@@ -76,7 +80,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     grouped_pod_notes(&view.preflight.plan, &mut page);
     workload_notes(view, &mut page);
     page.gap();
-    page.line(&counts_line(view, too_large.len()));
+    page.line(&verdict::line(view, too_large.len()));
     page.into_text()
 }
 
@@ -330,7 +334,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     page.messages("server", rejections);
     page.messages("too large", preflight.too_large_warning(spec));
     let shortages = preflight.shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
-    page.messages("too full", shortages);
+    page.messages("too full", shortages.chain(view.company.shared_shortages.iter().cloned()));
     let mut errors = Vec::from_iter(preflight.safety.branch_refusal.clone());
     errors.extend(preflight.conflict_errors(spec));
     errors.extend(preflight.safety.errors(&preflight.record, spec));
@@ -349,36 +353,6 @@ fn describe_pods(pods: &[&str], total: usize) -> String {
     format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), MAX_NAMED_PODS))
 }
 
-fn counts_line(view: &PlanView<'_>, too_large: usize) -> String {
-    let plan = &view.preflight.plan;
-    let (to_change, at_target, refused) = (plan.to_resize_count(), plan.at_target(), plan.ineligible().count());
-    let (pending, unselected) = (plan.pending(), plan.unselected());
-    let mut warnings = Vec::new();
-    if too_large > 0 {
-        warnings.push(format!("{too_large} too large for the node"));
-    }
-    // Pods that are too large for their node are also counted in its shortage.
-    let deferred = view.preflight.shortages().iter().map(Shortage::deferred).sum::<usize>().saturating_sub(too_large);
-    if deferred > 0 {
-        warnings.push(format!("{deferred} without node capacity"));
-    }
-    let warnings = if warnings.is_empty() { String::new() } else { format!(" ({})", warnings.join(", ")) };
-    let mut line = format!("{to_change} to change{warnings}, {at_target} at target, {refused} refused");
-    if pending > 0 {
-        let _ = write!(line, ", {pending} with a pending resize");
-    }
-    if unselected > 0 {
-        let _ = write!(line, ", {unselected} in no step");
-    }
-    let server_rejected = view.preflight.dry_run_rejections().map(|(dry_run, _)| dry_run.pods.len()).sum::<usize>();
-    if server_rejected > 0 {
-        let _ = write!(line, "; the API server would reject the resize of {}", text::plural(server_rejected, "pod"));
-    } else if !view.preflight.errors(view.spec).is_empty() {
-        line.push_str("; the rollout would be refused");
-    }
-    line
-}
-
 /// The complete plan, without grouping or truncation.
 pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.preflight.plan;
@@ -389,6 +363,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let revision = view.spec.revision();
     let fields = json!({
         "kind": "Plan",
+        "outcome": view.company.outcome.label(),
         "context": view.context,
         "workload": view.preflight.workload.reference,
         "revision": revision,
@@ -400,6 +375,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "serverRefused": rejections.collect::<Vec<_>>(),
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
         "tooFull": view.preflight.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "tooFullTogether": view.company.shared_shortages,
         "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),
         "notes": view.preflight.side_effect_warnings(view.spec),
         "history": view.preflight.usage_history,

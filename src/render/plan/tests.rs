@@ -7,6 +7,8 @@ use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::DryRunResult;
+use crate::core::rollout::fleet::starts::Start;
+use crate::core::rollout::outcome::Outcome;
 use crate::core::testing;
 use crate::render::record_fixtures;
 
@@ -32,7 +34,19 @@ fn render_plan(
     let pod = report.plan.pods[indexes[0]].name.clone();
     report.dry_runs = vec![DryRunResult { pod, pods: indexes, response: ResizePatchResult::NodeCapacity { message } }];
     report.dry_runs.extend(extra_dry_runs.iter().cloned());
-    show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report, flags: &ConnectionFlags::default() })
+    let is_refused = !report.errors(&spec).is_empty();
+    let company = if is_refused {
+        Company { start: Start::StopsAll, outcome: &Outcome::Refused, ..Company::NONE }
+    } else {
+        Company::NONE
+    };
+    show(&PlanView {
+        context: Some("kind-shop"),
+        spec: &spec,
+        preflight: &report,
+        company,
+        flags: &ConnectionFlags::default(),
+    })
 }
 
 const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
@@ -63,7 +77,9 @@ fn server_rejections_are_shown_and_sanitized() {
         table(view, false, usize::MAX)
     });
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
-    assert!(text.ends_with("9 to change (9 too large for the node), 1 at target, 1 refused; the API server would reject the resize of 9 pods\n"));
+    assert!(text.ends_with(
+        "the rollout would be refused, so no pod would change: the API server would reject the resize of 9 pods\n"
+    ));
     let json = render_plan(11, record_fixtures::CPU_TARGET, &[rejected], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");

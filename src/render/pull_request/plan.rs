@@ -33,7 +33,7 @@ pub(crate) struct PlannedRun<'a> {
     /// Set if the command has several.
     pub context: Option<&'a str>,
     pub spec: &'a RunSpec,
-    pub report: PreflightReport,
+    pub report: &'a PreflightReport,
 }
 
 /// A shorter history cannot show that a nightly peak recurs.

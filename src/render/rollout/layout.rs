@@ -328,6 +328,7 @@ mod tests {
     use super::*;
     use crate::core::rollout::event::{Event, ResumedStep};
     use crate::render::event_fixtures::{self, EventScript};
+    use crate::render::rollout::view_model::Position;
 
     /// The view model `seconds` after the start, and that time.
     fn view_at(script: &EventScript, seconds: i64) -> (RunViewModel, Timestamp) {
@@ -418,6 +419,18 @@ mod tests {
         assert_eq!(changed_pod_rows.len(), 1, "{changed:?}");
         let (old_row, new_row) = changed_pod_rows[0];
         assert!(old_row.contains(&name(3)) && new_row.contains(&name(32)), "{changed:?}");
+    }
+
+    #[test]
+    fn a_run_of_a_sequence_shows_its_position() {
+        let script = event_fixtures::healthy();
+        let mut view = RunViewModel::default();
+        view.position = Some(Position { number: 1, count: 2 });
+        let now = script.events[0].0 + SignedDuration::from_secs(40);
+        for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
+            view.apply(*at, event);
+        }
+        insta::assert_snapshot!(view.lines(79, 23, now, false).join("\n"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::view_model::{RunViewModel, StepPhase};
+use super::view_model::{Position, RunViewModel, StepPhase};
 use crate::core::record::run::pod_state::PodState;
 use crate::render::rollout::analysis::AnalysisRow;
 use crate::render::term::style::{Line, TextStyle};
@@ -19,16 +19,21 @@ impl RunViewModel {
             Some(rollback) => (self.counts.get(PodState::Restored), rollback.pods),
             None => (self.counts.get(PodState::Ready), (self.rows.len() + self.not_started).saturating_sub(excluded)),
         };
-        let filled = (BAR_WIDTH * done.min(total)).checked_div(total).unwrap_or(0);
+        // With the position, a whole bar would not leave room for the time at 80 columns.
+        let bar_width = if self.position.is_some() { BAR_WIDTH / 2 } else { BAR_WIDTH };
+        let filled = (bar_width * done.min(total)).checked_div(total).unwrap_or(0);
         let style = if self.rollback.is_some() { TextStyle::Attention } else { TextStyle::Good };
         let mut line =
-            Line::new().with(style, "█".repeat(filled)).with(TextStyle::Faint, "░".repeat(BAR_WIDTH - filled));
+            Line::new().with(style, "█".repeat(filled)).with(TextStyle::Faint, "░".repeat(bar_width - filled));
         let suffix = if self.rollback.is_some() { " restored" } else { "" };
         line.add(TextStyle::Strong, format!(" {done}/{}{suffix}", text::plural(total, "pod")));
         if self.rollback.is_none()
             && let Some((step, _)) = self.current_step()
         {
             line.add(TextStyle::Plain, format!(" · step {}/{}", self.shown.number(step), self.shown.count()));
+        }
+        if let Some(Position { number, count }) = self.position {
+            line.add(TextStyle::Plain, format!(" · workload {number} of {count}"));
         }
         if let Some(left) = self.estimated_time_left(now) {
             line.add(TextStyle::Plain, format!(" · {} left", format_estimate(left)));

@@ -19,11 +19,20 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::analysis::AnalysisRow;
 use crate::render::term::text;
 
+/// The place of a run in a sequence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Position {
+    /// Counted from 1.
+    pub number: usize,
+    pub count: usize,
+}
+
 /// The displayed state of a run.
 #[derive(Debug, Default)]
 pub(crate) struct RunViewModel {
     /// Another process drives the run.
     pub watching: bool,
+    pub(crate) position: Option<Position>,
     /// The flags that suggested commands repeat.
     pub(crate) flags: ConnectionFlags,
     pub(crate) header: Option<RunHeader>,
@@ -180,7 +189,7 @@ impl RunViewModel {
     fn start(&mut self, at: Timestamp, started: &Started) {
         // Reset the view for the new run, but keep the notices that preceded the first run.
         let notices = if self.header.is_none() { std::mem::take(&mut self.notices) } else { VecDeque::new() };
-        *self = Self { notices, ..Self::new(self.watching, self.flags.clone()) };
+        *self = Self { notices, position: self.position, ..Self::new(self.watching, self.flags.clone()) };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
         let not_started_row = |share: &Share| StepRow {

@@ -8,7 +8,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
+use super::survey::{Surveyed, failed, none_exists, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
 use crate::cli::environment::Scope;
 use crate::cli::session::Session;
@@ -23,9 +23,10 @@ use crate::core::model::workload::spans_namespaces;
 use crate::core::record::evidence::cuts::CutEvidence;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::event::Event as RunEvent;
+use crate::core::rollout::fleet::mode::{AfterFailure, Order, View};
 use crate::core::rollout::fleet::overlaps::Overlaps;
 use crate::core::rollout::fleet::{
-    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, Reselection, StopRule,
+    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, MaxFailed, RequestsDelta, Reselection, StopRule,
     WorkloadOutcome,
 };
 use crate::core::rollout::outcome::Outcome;
@@ -62,15 +63,16 @@ pub(super) async fn execute(
     of_dry_run: CommandOutcome,
 ) -> CommandResult<CommandOutcome> {
     let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
-        return Err(CommandError::refused("none of the workloads exists in these clusters"));
+        return Err(none_exists());
     };
     let began = session.clock.now();
-    let screen = session.screen(if options.is_sequence { fleet::summary_reporter } else { fleet::reporter });
+    let shows_each_run = options.mode.view == View::EachRun;
+    let screen = session.screen(if shows_each_run { fleet::summary_reporter } else { fleet::reporter });
     let mut fleet = Fleet::start(&workloads, options, &screen);
     if !options.is_dry_run {
         let signals = signals::current()?;
         let scheduling = Box::pin(fleet.schedule(&signals.shutdown));
-        if options.is_sequence {
+        if shows_each_run {
             // Each run handles signals with its own view.
             scheduling.await;
         } else {
@@ -81,7 +83,7 @@ pub(super) async fn execute(
     }
 
     let items = fleet.items();
-    let planned_duration = options.is_dry_run.then(|| planned_duration(&workloads, options.parallel, options.waves));
+    let planned_duration = options.is_dry_run.then(|| planned_duration(&workloads, options));
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
     let of_runs = CommandOutcome::Reported(fleet.scheduler.exit()).partial_if(options.is_partial);
     let outcome = if options.is_dry_run { of_dry_run } else { of_runs };
@@ -111,25 +113,32 @@ impl<'a> Fleet<'a> {
     fn start(workloads: &'a [Surveyed<'a>], options: Options<'a>, screen: &'a Screen<FleetEvent>) -> Self {
         let start_event = options.start_event(workloads);
         let mut slots = schedule_slots(&workloads.iter().collect::<Vec<_>>(), options.waves);
-        let mut rule = if options.keeps_going() { StopRule::CommonCause } else { StopRule::Budget };
-        if options.is_sequence {
+        if options.mode.order == Order::Given {
             for slot in &mut slots {
                 slot.awaits_room = false;
             }
-            rule = StopRule::FirstFailure { prompts_for_approval: workloads[0].target.prompts_for_approval() };
         }
+        let after_failure = options.mode.after_failure;
+        let rule = match after_failure {
+            AfterFailure::EndCommand => {
+                StopRule::FirstFailure { prompts_for_approval: workloads[0].target.prompts_for_approval() }
+            }
+            AfterFailure::Tolerate { budget: MaxFailed::UntilCommonCause, .. } => StopRule::CommonCause,
+            AfterFailure::StopStarting | AfterFailure::Tolerate { .. } => StopRule::Budget,
+        };
         let wave_by_member = slots.iter().map(|slot| slot.wave).collect();
-        let scheduler = FleetScheduler::new(slots, start_event.parallel, options.max_failed.resolve(workloads.len()))
-            .growing_as(options.parallel)
-            .counting_idle(options.counts_idle)
-            .stopping_by(rule);
+        let scheduler =
+            FleetScheduler::new(slots, start_event.parallel, after_failure.budget().resolve(workloads.len()))
+                .growing_as(options.mode.parallel)
+                .counting_idle(matches!(after_failure, AfterFailure::Tolerate { counts_idle: true, .. }))
+                .stopping_by(rule);
         let outcomes = vec![None; workloads.len()];
         let mut fleet = Self { workloads, options, screen, wave_by_member, scheduler, outcomes, error: None };
 
         screen.report_now(&FleetEvent::Started(start_event));
         for (member, surveyed) in workloads.iter().enumerate() {
             let Some(outcome) = &surveyed.outcome else { continue };
-            if options.is_sequence && !options.is_dry_run {
+            if fleet.shows_each_run() && !options.is_dry_run {
                 // One that needs no change says so in its turn.
                 if surveyed.error.is_none() {
                     continue;
@@ -139,6 +148,10 @@ impl<'a> Fleet<'a> {
             fleet.end(member, outcome.clone());
         }
         fleet
+    }
+
+    fn shows_each_run(&self) -> bool {
+        self.options.mode.view == View::EachRun
     }
 
     fn label(&self, member: usize) -> String {
@@ -157,10 +170,10 @@ impl<'a> Fleet<'a> {
         let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
         let mut last_ended = None;
         let mut overlaps = Overlaps::default();
-        let is_sequence = self.options.is_sequence;
+        let shows_each_run = self.shows_each_run();
         loop {
             // The next preflight of a sequence reports the signal itself.
-            if let Some(reason) = shutdown.reason().filter(|_| !is_sequence) {
+            if let Some(reason) = shutdown.reason().filter(|_| !shows_each_run) {
                 self.scheduler.stop(Outcome::Unfinished(reason).exit());
             }
             while let Some(member) = self.scheduler.start_next() {
@@ -178,7 +191,9 @@ impl<'a> Fleet<'a> {
                     let confirmed = surveyed.is_pending().then_some(&surveyed.member);
                     let result = match blocker {
                         Some(outcome) => Ok(outcome),
-                        None if is_sequence => Box::pin(surveyed.target.execute_with_approvals(None, confirmed)).await,
+                        None if shows_each_run => {
+                            Box::pin(surveyed.target.execute_with_approvals(None, confirmed)).await
+                        }
                         None => execute_member(surveyed, reporter, shutdown).await,
                     };
                     (member, result)
@@ -219,7 +234,7 @@ impl<'a> Fleet<'a> {
     /// The workload's outcome. In a sequence, its error becomes that of the command.
     fn note_error(&mut self, error: CommandError) -> WorkloadOutcome {
         let outcome = failed(&error);
-        if self.options.is_sequence {
+        if self.options.mode.after_failure == AfterFailure::EndCommand {
             let has_changed = self.outcomes.iter().flatten().any(|ended| ended.run.is_some());
             // Exit code 7 would say that nothing changed.
             self.error = Some(if has_changed && error.kind == ErrorKind::Refused {
@@ -237,7 +252,7 @@ impl<'a> Fleet<'a> {
         let earlier = earlier
             .filter_map(|(member, ended)| Some((member, (&self.workloads[member].target, &ended.as_ref()?.outcome))));
         for (member, outcome, problem) in recheck::check_finished(earlier).await {
-            if self.options.is_sequence {
+            if self.shows_each_run() {
                 warn(&[format!("since its run ended, {} has changed: {problem}", self.label(member))]);
                 self.scheduler.ended(member, outcome.clone());
             }
@@ -253,7 +268,7 @@ impl<'a> Fleet<'a> {
             }
             let outcome = outcome.as_ref().or(surveyed.outcome.as_ref()).cloned();
             let outcome = outcome.unwrap_or_else(|| WorkloadOutcome::new(Outcome::NotTried, ""));
-            let has_new_values = outcome.is_success() && (surveyed.is_pending() || !self.options.is_sequence);
+            let has_new_values = outcome.is_success() && (surveyed.is_pending() || !self.shows_each_run());
             let requests_delta = if has_new_values { surveyed.member.requests_delta } else { RequestsDelta::default() };
             FleetItem { member: FleetMember { requests_delta, ..surveyed.member.clone() }, outcome }
         });
@@ -289,12 +304,12 @@ impl<'a> Fleet<'a> {
         // A sequence would be refused as a whole, or stop at the same workload again.
         let is_stuck = self.error.as_ref().is_some_and(|error| !matches!(error.kind, ErrorKind::Stopped(_)));
         let has_failure = self.outcomes.iter().flatten().any(|ended| ended.outcome.counts_as_failure());
-        let remedy = if self.options.lacks_budget && has_failure {
-            " --keep-going"
-        } else if is_stuck {
-            " --parallel 1"
-        } else {
-            ""
+        let lacks_budget = !matches!(self.options.mode.after_failure, AfterFailure::Tolerate { .. });
+        let remedy = match (self.options.has_added_verify, lacks_budget && (has_failure || is_stuck)) {
+            (true, true) => " --verify --keep-going",
+            (true, false) => " --verify",
+            (false, true) => " --keep-going",
+            (false, false) => "",
         };
         let command_line = Scope::current().command_line().map(|line| line + remedy);
         let reads_stdin = selection.is_some_and(|selection| selection.filename.iter().any(|file| file == "-"));
@@ -327,10 +342,11 @@ const QUOTA_UPDATE_TIME: Duration = Duration::from_secs(20);
 
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
 async fn execute_member(
-    Surveyed { target, member, lacks_room, .. }: &Surveyed<'_>,
+    surveyed: &Surveyed<'_>,
     reporter: MemberReporter,
     shutdown: &Shutdown,
 ) -> CommandResult<WorkloadOutcome> {
+    let Surveyed { target, member, .. } = surveyed;
     let patience = target.timeout().map_or(OUTAGE_TIMEOUT, |timeout| timeout.min(OUTAGE_TIMEOUT));
     let (session, deadline) = (target.session, Instant::now() + patience);
     let screen = Screen::new(Box::new(reporter), session.clock.clone());
@@ -340,7 +356,7 @@ async fn execute_member(
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: warning.clone() });
         }
     };
-    let room_deadline = Instant::now() + if *lacks_room { QUOTA_UPDATE_TIME } else { Duration::ZERO };
+    let room_deadline = Instant::now() + if surveyed.lacks_room() { QUOTA_UPDATE_TIME } else { Duration::ZERO };
     let preflight_shutdown = target.preflight_shutdown(shutdown);
     let Prepared { request, metrics, warnings, .. } = loop {
         let Ok(preflight) = preflight_shutdown.unless_requested(Box::pin(target.preflight(&warn))).await else {

@@ -27,7 +27,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
     });
     let refused = refused.collect::<Vec<_>>();
     let unchanged = workloads.len() - pending.len() - refused.len();
-    let failure_budget = match options.max_failed {
+    let failure_budget = match options.mode.after_failure.budget() {
         MaxFailed::Percent(100) => String::new(),
         MaxFailed::Count(0) | MaxFailed::Percent(0) => "; no further workload starts after a failure".to_owned(),
         MaxFailed::UntilCommonCause => format!("; no further workload starts once {}", common_cause::RULE),

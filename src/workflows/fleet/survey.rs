@@ -3,19 +3,21 @@
 use futures::stream::{StreamExt as _, iter};
 use tokio::time::Instant;
 
-use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{Hint, hint};
-use crate::core::preflight::RunSpec;
+use crate::core::model::suggestion::Hint;
+use crate::core::preflight::capacity::shared::{Demand, Room};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
+use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::Run;
 use crate::core::rollout::control::ControlAction;
+use crate::core::rollout::fleet::starts::{Candidate, Prospect, Start};
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta, WorkloadOutcome, approval};
 use crate::core::rollout::outcome::Outcome;
 use crate::core::status::state_name;
@@ -29,6 +31,7 @@ use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, Selecte
 use crate::workflows::pipeline::credentials::CredentialGuard;
 use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
 use crate::workflows::pipeline::rollout::early_deploy_note;
+use crate::workflows::pipeline::verify_offer::VerifyOffer;
 use crate::workflows::pipeline::{Clusters, Operation, Target};
 
 /// A workload of the fleet, with what the survey found out about it.
@@ -40,13 +43,59 @@ pub(super) struct Surveyed<'a> {
     pub outcome: Option<WorkloadOutcome>,
     /// The error behind an outcome that is a refusal.
     pub error: Option<CommandError>,
-    /// The error is a lack of quota or capacity, which another workload may free.
-    pub lacks_room: bool,
+    pub is_missing: bool,
     /// It lowers a request or limit.
     frees_room: bool,
+    /// What its run takes from nodes and quotas.
+    pub demand: Demand,
+    /// What its preflight has seen of them.
+    pub room: Room,
+    /// Set if its run lowers a value without an analysis.
+    pub verify_offer: Option<VerifyOffer>,
+    /// Only with [`Kept::Reports`].
+    pub report: Option<Box<PreflightReport>>,
 }
 
-impl Surveyed<'_> {
+/// What a survey keeps of each preflight.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kept {
+    Summaries,
+    /// For a preview that prints each plan in full.
+    Reports,
+}
+
+impl<'a> Surveyed<'a> {
+    fn new(target: Target<'a>) -> Self {
+        let member = FleetMember::new(target.workload().clone(), target.session.connection.context.clone());
+        Self {
+            target,
+            member,
+            outcome: None,
+            error: None,
+            is_missing: false,
+            frees_room: false,
+            demand: Demand::default(),
+            room: Room::default(),
+            verify_offer: None,
+            report: None,
+        }
+    }
+
+    pub(super) fn candidate(&self) -> Candidate<'_> {
+        let prospect = match &self.error {
+            None if self.is_pending() => Prospect::HasWork { frees_room: self.frees_room },
+            None => Prospect::NothingToDo,
+            Some(error) if error.is_lack_of_room() => Prospect::LacksRoom,
+            Some(error) if error.is_denial() || error.needs_new_pods() => Prospect::ValuesRefused,
+            Some(_) => Prospect::Refused,
+        };
+        Candidate { context: self.member.context.as_deref(), namespace: &self.member.workload.namespace, prospect }
+    }
+
+    pub(super) fn lacks_room(&self) -> bool {
+        self.member.start == Start::AwaitsRoom
+    }
+
     /// Whether preflight got far enough to plan the change.
     pub(crate) const fn has_plan(&self) -> bool {
         !self.member.changes.is_empty()
@@ -72,29 +121,8 @@ impl Surveyed<'_> {
     }
 }
 
-/// Turns a lack of room into a warning if a workload that starts earlier may free it. `is_in_order` says that the
-/// workloads start in this order; in a fleet, those that lack room start last.
-pub(super) fn await_room(workloads: &mut [Surveyed<'_>], is_in_order: bool) {
-    for index in 0..workloads.len() {
-        let (this, earlier) = (&workloads[index], if is_in_order { &workloads[..index] } else { &workloads[..] });
-        let may_free_room = |other: &Surveyed<'_>| {
-            other.is_pending()
-                && other.frees_room
-                && !other.lacks_room
-                && std::ptr::eq(other.target.session, this.target.session)
-                && other.member.workload.namespace == this.member.workload.namespace
-        };
-        if this.lacks_room && earlier.iter().any(may_free_room) {
-            let this = &mut workloads[index];
-            let reason = this.outcome.take().map(|outcome| outcome.reason).unwrap_or_default();
-            this.member.warning = Some(hint!["unless an earlier workload makes room, it will be refused: ", reason]);
-            (this.error, this.member.lacks_capacity) = (None, true);
-        }
-    }
-}
-
 enum SurveyResult {
-    Pending { frees_room: bool },
+    Pending,
     NothingToDo(Box<WorkloadOutcome>),
     NotFound(CommandError),
 }
@@ -104,22 +132,21 @@ pub(super) async fn survey<'a>(
     targets: Vec<Target<'a>>,
     clusters: &Clusters,
     depth: PreflightDepth,
+    kept: Kept,
 ) -> Vec<Surveyed<'a>> {
     let mut answers = Box::pin(super::finished::find(&targets, clusters)).await.into_iter();
     let (finished, targets) = targets.into_iter().partition::<Vec<_>, _>(|_| answers.next() == Some(true));
 
     clusters.start_informers(&targets);
     let (total, histories) = (targets.len(), read_histories(&targets).await);
-    let survey_one = |(mut target, history): (Target<'a>, HistoryResult)| async move {
-        let session = target.session;
-        let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
+    let survey_one = |(target, history): (Target<'a>, HistoryResult)| async move {
+        let mut surveyed = Surveyed::new(target);
         let began = Instant::now();
-        let result = survey_target(&target, depth, history, &mut member).await;
-        target.survey_time = began.elapsed();
-        let lacks_room = result.as_ref().is_err_and(CommandError::is_lack_of_room);
-        let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
-        let (outcome, error) = match result {
-            Ok(SurveyResult::Pending { .. }) => (None, None),
+        let result = survey_target(&mut surveyed, depth, kept, history).await;
+        surveyed.target.survey_time = began.elapsed();
+        surveyed.is_missing = matches!(result, Ok(SurveyResult::NotFound(_)));
+        (surveyed.outcome, surveyed.error) = match result {
+            Ok(SurveyResult::Pending) => (None, None),
             Ok(SurveyResult::NothingToDo(outcome)) => (Some(*outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             Err(error) if error.is_failure() || matches!(error.kind, ErrorKind::Stopped(_)) => {
@@ -127,67 +154,86 @@ pub(super) async fn survey<'a>(
             }
             Ok(SurveyResult::NotFound(error)) | Err(error) => (Some(failed(&error)), Some(error)),
         };
-        Some(Surveyed { target, member, outcome, error, lacks_room, frees_room })
+        Some(surveyed)
     };
     let surveyed = iter(targets.into_iter().zip(histories))
         .map(survey_one)
         .buffered(CONCURRENT_READS)
         .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
-    let mut all: Vec<_> =
-        progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await;
+    let mut all: Vec<_> = progress::during(
+        mode,
+        "planning",
+        (total > 1).then_some(total),
+        surveyed.filter_map(std::future::ready).collect(),
+    )
+    .await;
     all.extend(finished.into_iter().map(finished_earlier));
     all
 }
 
 fn finished_earlier(target: Target<'_>) -> Surveyed<'_> {
-    let mut member = FleetMember::new(target.workload().clone(), target.session.connection.context.clone());
-    member.has_unfinished_or_validated_run = true;
-    Surveyed { target, member, outcome: Some(unchanged()), error: None, lacks_room: false, frees_room: false }
+    let mut surveyed = Surveyed { outcome: Some(unchanged()), ..Surveyed::new(target) };
+    surveyed.member.has_unfinished_or_validated_run = true;
+    surveyed
 }
 
 /// Shares the time limit of the target's own preflight. Signals still end the process by themselves.
 async fn survey_target(
-    target: &Target<'_>,
+    surveyed: &mut Surveyed<'_>,
     depth: PreflightDepth,
+    kept: Kept,
     history: HistoryResult,
-    member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
+    let Surveyed { target, member, .. } = surveyed;
     let session = target.session;
-    let read = Box::pin(async {
-        match &target.operation {
-            Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, member).await,
-            Operation::Control(request, selected) => survey_control(session, *request, selected, member).await,
-        }
-    });
     let shutdown = target.preflight_shutdown(&Shutdown::default());
-    shutdown.unless_requested(read).await.map_err(|reason| target.stopped_in_preflight(reason))?
-}
-
-async fn survey_rollout(
-    session: &Session,
-    (args, depth): (&RolloutArgs, PreflightDepth),
-    spec: &RunSpec,
-    history: HistoryResult,
-    member: &mut FleetMember,
-) -> CommandResult<SurveyResult> {
-    let report = match read_only_preflight(session, args, spec, history, depth).await {
+    let (args, spec) = match &target.operation {
+        Operation::Rollout(args, spec) => (*args, &**spec),
+        Operation::Control(request, selected) => {
+            let read = Box::pin(survey_control(session, *request, selected, member));
+            return shutdown.unless_requested(read).await.map_err(|reason| target.stopped_in_preflight(reason))?;
+        }
+    };
+    let read = Box::pin(read_only_preflight(session, args, spec, history, depth));
+    let report = match shutdown.unless_requested(read).await.map_err(|reason| target.stopped_in_preflight(reason))? {
         Err(PreflightFailure::NotFound(reason)) => return Ok(SurveyResult::NotFound(reason.into())),
         report => report?,
     };
-    // The table has them otherwise.
-    if session.is_read_only && session.mode().output == OutputFlag::Json {
+
+    // The table has them otherwise, and a full plan prints them itself.
+    if kept == Kept::Summaries && session.is_read_only && session.mode().output == OutputFlag::Json {
         inform(&report.notices);
         inform(&session.caveats(&report));
         session.warn(&report.input_warnings);
     }
+    let result = assess_rollout(session, args, spec, &report, member);
+
+    let namespace = &spec.recommendation.workload.namespace;
+    surveyed.frees_room = report.frees_room(spec);
+    surveyed.demand = Demand::new(namespace, &report.plan.pod_resizes(), &report.quotas);
+    surveyed.room.add_nodes(&report.nodes);
+    surveyed.room.add_quotas(namespace, &report.quotas);
+    surveyed.verify_offer = report.lacks_analysis(spec).then(|| VerifyOffer::of(spec, &report));
+    surveyed.report = (kept == Kept::Reports).then(|| Box::new(report));
+    result
+}
+
+fn assess_rollout(
+    session: &Session,
+    args: &RolloutArgs,
+    spec: &RunSpec,
+    report: &PreflightReport,
+    member: &mut FleetMember,
+) -> CommandResult<SurveyResult> {
     let target = spec.recommendation.containers();
     let changes = (
         plan_view::changes(target, &report.plan, &ContainerResources::new()),
-        plan_view::short_changes(target, &report),
+        plan_view::short_changes(target, report),
     );
-    *member = FleetMember::planned(&report, spec, changes, member.context.take());
-    if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
+    *member = FleetMember::planned(report, spec, changes, member.context.take());
+    let may_run = !session.is_read_only && args.dry_run == DryRun::None;
+    if may_run && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
         CredentialGuard::of_rollout(session, args, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
@@ -200,12 +246,12 @@ async fn survey_rollout(
     }
     match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
         Some(first) => Err(first.into()),
-        None if report.has_work(spec) => Ok(SurveyResult::Pending { frees_room: report.frees_room(spec) }),
+        None if report.has_work(spec) => Ok(SurveyResult::Pending),
         None => Ok(SurveyResult::NothingToDo(Box::new(match &report.safety.unready {
             // A plan only tells whether there is something to change.
             Some(problem) if !session.is_read_only => unhealthy(problem),
             _ => {
-                let note = early_deploy_note(args, spec, &report);
+                let note = early_deploy_note(args, spec, report);
                 WorkloadOutcome::new(Outcome::Unchanged, note.unwrap_or_default())
             }
         }))),
@@ -257,7 +303,11 @@ async fn survey_control(
         ControlAction::Resume => RequestsDelta::resumed(&run),
         ControlAction::Abort => RequestsDelta::default(),
     };
-    Ok(SurveyResult::Pending { frees_room: false })
+    Ok(SurveyResult::Pending)
+}
+
+pub(super) fn none_exists() -> CommandError {
+    CommandError::refused("none of the workloads exists in these clusters")
 }
 
 pub(super) fn unchanged() -> WorkloadOutcome {

@@ -36,7 +36,8 @@ impl Target<'_> {
         };
         let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
         let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
-        let resume = Target::new(self.session, Operation::Control(request, self.workload().clone().into()));
+        let operation = Operation::Control(request, self.workload().clone().into());
+        let resume = Target { setting: self.setting, ..Target::new(self.session, operation) };
         while ended.outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
             let Some(next) = Box::pin(resume.preflight_and_confirm(None, None, None)).await? else {
@@ -115,12 +116,5 @@ impl Target<'_> {
                 Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?)))
             }
         }
-    }
-
-    fn verified(&self) -> Option<Self> {
-        let Operation::Rollout(args, spec) = &self.operation else { return None };
-        let mut spec = spec.clone();
-        spec.policy.verify = true;
-        Some(Self::rollout(self.session, args, *spec))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
-use super::{Prepared, Target};
+use super::{Prepared, Setting, Target};
 use crate::cli::session::Session;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::signals;
@@ -24,7 +24,7 @@ use crate::error::CommandResult;
 use crate::metrics::Metrics;
 use crate::render::rollout::checks;
 use crate::render::rollout::workload_event::WorkloadEvent;
-use crate::render::{eviction, reporter};
+use crate::render::{eviction, reporter_at};
 
 /// A background task that is cancelled when the run ends.
 pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> LocalBoxFuture<'a, ()> + 'a>;
@@ -65,7 +65,12 @@ pub(crate) async fn execute_with_view(
     consent: &ConsentDecision,
     background: Option<BackgroundTask<'_>>,
 ) -> CommandResult<RunResult> {
-    let (signals, screen) = (signals::current()?, target.session.screen(reporter));
+    let signals = signals::current()?;
+    let position = match target.setting {
+        Setting::InSequence(position) => Some(position),
+        Setting::Alone | Setting::OnBoard => None,
+    };
+    let screen = target.session.screen(|mode, streams| reporter_at(position, mode, streams));
     let shutdown = signals.shutdown.child(target.timeout());
     let environment = RunEnvironment {
         screen: screen.clone(),

@@ -11,7 +11,7 @@ pub(crate) mod execute;
 pub(crate) mod recheck;
 pub(crate) mod rollout;
 mod takeover;
-mod verify_offer;
+pub(crate) mod verify_offer;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -39,6 +39,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::review::BranchReview;
+use crate::render::rollout::view_model::Position;
 
 /// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
 const PREFLIGHT_GRACE: Duration = Duration::from_secs(30);
@@ -172,6 +173,16 @@ pub(crate) struct Target<'a> {
     pub operation: Operation<'a>,
     /// How long the survey of a fleet has taken for it, which counts toward the time limit of its preflight.
     pub survey_time: Duration,
+    pub setting: Setting,
+}
+
+/// Where a target's run is shown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Setting {
+    Alone,
+    InSequence(Position),
+    /// The fleet's view owns the terminal, and its plan and result have the notices and caveats.
+    OnBoard,
 }
 
 pub(crate) enum Operation<'a> {
@@ -225,7 +236,8 @@ impl Prepared {
         let Some(member) = member else { return Ok(self) };
         self.confirm_as_of(member.confirmed.as_ref());
 
-        let RunIntent::Start(started) = &self.request.intent else { return Ok(self) };
+        let RunIntent::Start(started) = &mut self.request.intent else { return Ok(self) };
+        started.contested_nodes.clone_from(&member.contested_nodes);
         let Some(gap) = member.checks.lost_by(started) else { return Ok(self) };
         let workload = &self.request.workload.reference;
         Err(CommandError::refused(format!("a planned check of {workload} is no longer possible: {gap}"))
@@ -235,11 +247,19 @@ impl Prepared {
 
 impl<'a> Target<'a> {
     pub(crate) const fn new(session: &'a Session, operation: Operation<'a>) -> Self {
-        Self { session, operation, survey_time: Duration::ZERO }
+        Self { session, operation, survey_time: Duration::ZERO, setting: Setting::Alone }
     }
 
     pub(crate) fn rollout(session: &'a Session, args: &'a RolloutArgs, spec: RunSpec) -> Self {
         Self::new(session, Operation::Rollout(args, Box::new(spec)))
+    }
+
+    /// The same rollout with `--verify`.
+    pub(crate) fn verified(&self) -> Option<Self> {
+        let Operation::Rollout(args, spec) = &self.operation else { return None };
+        let mut spec = spec.clone();
+        spec.policy.verify = true;
+        Some(Self::rollout(self.session, args, *spec))
     }
 
     pub(crate) fn spec(&self) -> Option<&RunSpec> {
@@ -285,7 +305,7 @@ impl<'a> Target<'a> {
 
     pub(crate) async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
-            Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
+            Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, self.setting, warn).await,
             Operation::Control(request, target) => Box::pin(request.preflight(self.session, target, warn)).await,
         }
     }

@@ -3,7 +3,8 @@
 use tokio::time::Instant;
 
 use super::credentials::CredentialGuard;
-use super::{Preflight, Prepared, Warn, verify_offer};
+use super::verify_offer::{self, VerifyOffer};
+use super::{Preflight, Prepared, Setting, Warn};
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
@@ -54,12 +55,12 @@ pub(crate) async fn preflight(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,
+    setting: Setting,
     warn: Warn<'_>,
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
     let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
-    // A fleet's view owns the terminal, and its plan and result have the notices and caveats.
-    if !args.fleet.is_set() {
+    if setting != Setting::OnBoard {
         inform(&report.notices);
         inform(&session.caveats(&report));
     }
@@ -85,15 +86,16 @@ pub(crate) async fn preflight(
     let mut warnings = report.prompt_warnings(spec);
     let mut start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
 
-    if !args.fleet.is_set()
-        && let Some(prometheus) = Box::pin(verify_offer::unused_prometheus(session, spec, &report)).await
+    if setting != Setting::OnBoard
+        && report.lacks_analysis(spec)
+        && let Some(prometheus) = Box::pin(verify_offer::unused_prometheus(session, spec)).await
     {
         // The next step after the run depends on it.
         if !start.policy.analysis.prometheus.is_configured() {
             start.policy.analysis.prometheus = prometheus;
         }
         if !args.yes && can_prompt() {
-            prompt = verify_offer::add_to(prompt, spec, &report);
+            prompt = VerifyOffer::of(spec, &report).add_to(prompt, "");
             warnings.remove(WarningKind::MissingCheck);
         }
     }

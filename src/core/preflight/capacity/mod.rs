@@ -5,6 +5,7 @@ pub(crate) mod allocatable;
 pub(crate) mod node_autoscaler;
 pub(crate) mod preemption;
 mod quota_surge;
+pub(crate) mod shared;
 pub(crate) mod surge;
 pub(crate) mod trial_room;
 
@@ -98,6 +99,12 @@ impl NodeCapacity {
             let (requested, allocatable) = (pod.get(key)?, self.allocatable.get(key)?);
             (requested > allocatable).then(|| format_shortfall(key, (allocatable, "allocatable"), requested))
         })
+    }
+
+    /// The requests of the pods that are bound to it.
+    fn used(&self) -> Amounts {
+        let bound = self.pods.iter().filter(|node_pod| !node_pod.is_nominated);
+        bound.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add))
     }
 
     /// Whether these total requests fit. An unknown allocatable amount is unlimited.
@@ -218,8 +225,7 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
 fn shortages<'a>(changes: &[PodResize], nodes: impl IntoIterator<Item = &'a NodeCapacity>) -> Vec<Shortage> {
     let node_shortage = |node: &NodeCapacity| {
         let on_node = changes.iter().filter(|pod| pod.is_on(node)).collect::<Vec<_>>();
-        let bound = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
-        let used = bound.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
+        let used = node.used();
         let resources = |requests: Amounts| Resources { requests, limits: Amounts::default() };
         scarcest(&ShortageScope::Node(node.name.clone()), &on_node, resources(node.allocatable), resources(used))
     };

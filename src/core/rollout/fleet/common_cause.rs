@@ -14,6 +14,11 @@ const TOLERATED_ONE_IN: usize = 4;
 /// The rule, worded to follow "once".
 pub(crate) const RULE: &str = "at least 5, and more than a quarter of those started, have failed";
 
+/// The nearest fixed budget, for an Indexed Job. It tolerates a quarter of all workloads, not of those started.
+pub(crate) fn fixed_budget(workloads: usize) -> usize {
+    (workloads / TOLERATED_ONE_IN).max(MIN_FAILURES - 1)
+}
+
 /// The runs that say something about each other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trials {

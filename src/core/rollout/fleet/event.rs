@@ -1,6 +1,7 @@
 //! The members of a fleet, their total change in requests, and the fleet's events and results. Events refer to a
 //! member by its index in `FleetStarted::members`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -8,6 +9,7 @@ use serde::{Serialize, Serializer};
 
 use super::MaxFailed;
 pub use super::requests_delta::RequestsDelta;
+use super::starts::Start;
 use crate::core::analysis::auto;
 use crate::core::analysis::usage::{UsageHistory, UsageRisk};
 use crate::core::base::exit::Exit;
@@ -109,6 +111,14 @@ pub(crate) struct FleetMember {
     /// The amounts in the plan. Its run may start hours later.
     #[serde(skip)]
     pub confirmed: Option<Confirmed>,
+    #[serde(skip)]
+    pub start: Start,
+    /// The nodes and quotas that lack room for its increase together with those of other workloads.
+    #[serde(rename = "tooFullTogether", skip_serializing_if = "Vec::is_empty")]
+    pub shared_shortages: Vec<String>,
+    /// Those of the nodes that have room for this workload alone.
+    #[serde(skip)]
+    pub contested_nodes: BTreeSet<Box<str>>,
 }
 
 impl FleetMember {
@@ -143,6 +153,9 @@ impl FleetMember {
             is_adopting: false,
             other_decreases: Vec::new(),
             confirmed: None,
+            start: Start::Starts,
+            shared_shortages: Vec::new(),
+            contested_nodes: BTreeSet::new(),
         }
     }
 
@@ -172,8 +185,6 @@ impl FleetMember {
             notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(Hint::from));
         }
         Self {
-            workload: preflight.workload.reference.clone(),
-            context,
             pods: preflight.plan.to_resize_count(),
             changes,
             short_changes,
@@ -198,18 +209,14 @@ impl FleetMember {
                 .then_some("its pods have crashed at their values")
                 .or(was_aborted(preflight, spec)
                     .then_some("an aborted run left the values unvalidated; run rollback first")),
-            restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
-            run_origin: None,
-            uses_approval: false,
-            is_adopting: false,
-            other_decreases: Vec::new(),
             warning: preflight
                 .too_large_warning(spec)
                 .or(shortage)
                 .or_else(|| preflight.next_pod.warning())
                 .map(Hint::from),
             startup_warning: preflight.safety.startup_warning.clone(),
+            ..Self::new(preflight.workload.reference.clone(), context)
         }
     }
 

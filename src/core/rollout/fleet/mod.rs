@@ -6,9 +6,11 @@
 pub(crate) mod approval;
 pub(crate) mod common_cause;
 mod event;
+pub(crate) mod mode;
 pub(crate) mod overlaps;
 pub(crate) mod promotion;
 mod requests_delta;
+pub(crate) mod starts;
 mod waves;
 
 pub use event::RequestsDelta;
