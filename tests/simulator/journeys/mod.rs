@@ -22,6 +22,7 @@ mod journey;
 mod kinds;
 mod late_crash;
 mod merged;
+mod plans;
 mod proposal;
 mod pull_request;
 mod recommend;
