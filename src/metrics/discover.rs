@@ -106,6 +106,8 @@ pub(crate) struct DiscoveryFailure {
     pub reason: String,
     /// The flags that name each candidate, with the result of its probe.
     pub candidates: Vec<String>,
+    /// A server has answered, and has no series for the pods.
+    pub lacks_series: bool,
 }
 
 impl PrometheusCandidate {
@@ -209,7 +211,8 @@ pub(crate) async fn discover(
 ) -> Result<PrometheusSource, DiscoveryFailure> {
     let mut candidates = candidates(services);
     let refuse = |reason: String| {
-        Err(DiscoveryFailure { reason, candidates: candidates.iter().map(PrometheusCandidate::flags).collect() })
+        let candidates = candidates.iter().map(PrometheusCandidate::flags).collect();
+        Err(DiscoveryFailure { reason, candidates, lacks_series: false })
     };
     if candidates.is_empty() {
         return refuse("no Prometheus Service was found".to_owned());
@@ -261,6 +264,7 @@ fn choose<'a>(
         [] => Err(DiscoveryFailure {
             reason: "no discovered Service has series for these pods".to_owned(),
             candidates: rejected,
+            lacks_series: responses.iter().any(Result::is_ok),
         }),
         _ => Err(DiscoveryFailure {
             reason: format!("{} servers have series for these pods", servers.len()),
@@ -268,6 +272,7 @@ fn choose<'a>(
                 .iter()
                 .map(|(server, _)| format!("{} ({})", server.flags(), server.product.name))
                 .collect(),
+            lacks_series: false,
         }),
     }
 }

@@ -12,7 +12,7 @@ use super::measurement::window::Window;
 use super::series::QueryResult;
 
 const ZERO_IDIOM: &str =
-    "a count of errors is empty while there are none; to count that as zero, write (ERRORS or 0 * TOTAL) / TOTAL";
+    "check its labels; a count of errors is also empty while there are none, so write (ERRORS or 0 * TOTAL) / TOTAL";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct QueryTrial {
@@ -69,7 +69,7 @@ impl QueryTrial {
 
         if let Some(value) = self.value.filter(|value| self.fails(*value)) {
             warnings
-                .push(format!("the query {evaluator} already fails before the resize: it is {value}, which is {rule}"));
+                .push(format!("the query {evaluator} already fails before the resize: it is {value}, which is {rule}; unless it recovers, the run will be rolled back, and these values denied"));
         }
         if self.is_ambiguous {
             warnings.push(format!(

@@ -58,7 +58,7 @@ impl PreflightReport {
             StartDecision::Resume(run) => {
                 let mut policy = run.started.policy.clone();
                 if let Some(queries) = self.corrected_queries(spec) {
-                    policy.analysis.promql = queries.to_vec();
+                    policy.analysis.promql = queries;
                 }
                 (policy, &run.started.not_checked)
             }
@@ -174,7 +174,7 @@ impl PreflightReport {
     }
 
     /// The queries that replace those of the run that this command resumes.
-    pub(crate) fn corrected_queries<'a>(&self, spec: &'a RunSpec) -> Option<&'a [PromqlCheck]> {
+    pub(crate) fn corrected_queries(&self, spec: &RunSpec) -> Option<Vec<PromqlCheck>> {
         let StartDecision::Resume(run) = self.start_decision(spec) else { return None };
         run.corrected_queries(&spec.policy.analysis)
     }

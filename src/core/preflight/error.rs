@@ -64,6 +64,8 @@ pub enum PreflightError {
         reason: String,
         candidates: Vec<String>,
         provider_hint: Option<String>,
+        /// A discovered server has answered, and has no series for the pods.
+        lacks_series: bool,
     },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),

@@ -40,7 +40,7 @@ pub fn first_entries(
     let supersedes = match decide_start(record, &start.revision) {
         StartDecision::Resume(run) => {
             let corrected = run.corrected_queries(&start.policy.analysis);
-            return Ok(Vec::from_iter(corrected.map(|queries| Entry::QueriesCorrected { queries: queries.to_vec() })));
+            return Ok(Vec::from_iter(corrected.map(|queries| Entry::QueriesCorrected { queries })));
         }
         StartDecision::Denied(denial) => return Err(denied_error(denial, workload, &start.revision, &start.target)),
         StartDecision::Supersede(run) => Some(run.started.run),

@@ -101,7 +101,7 @@ impl Gate {
         }
         warnings.extend(recheck::describe(&review.outgrown).map(Hint::from));
         if self == (Self::Merge { require_canary: true }) {
-            warnings.extend(review.unmeasured.readiness_note().map(Hint::from));
+            warnings.extend(review.unmeasured.warnings().into_iter().map(Hint::from));
         }
         if !review.merged_early.is_empty() {
             let values = format_values(&review.merged_early);

@@ -33,9 +33,11 @@ fn revision(run: u32) -> Revision {
     Revision::try_from(run.to_string().repeat(64)).unwrap()
 }
 
-/// Each run is `ENDING TARGET`, and starts from the original values. `allowed` lifts the run before it.
+/// Each run is `ENDING TARGET`, and starts from the original values. `allowed` lifts the run before it, and `eased`
+/// starts from its target.
 pub(crate) fn record(runs: &[&str]) -> Record {
     let mut entries = Vec::new();
+    let mut last_target = "";
     for (run, number) in runs.iter().zip(1..) {
         let Some((ending, target)) = run.split_once(' ') else {
             entries.push(Entry::Allowed { revision: revision(number - 1), amounts: None });
@@ -64,10 +66,12 @@ pub(crate) fn record(runs: &[&str]) -> Record {
             was_unwell: false,
         };
         entries.push(Entry::RunStarted(Box::new(started)));
-        entries.push(Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![whole("")], pods: vec![pod] });
+        let before = whole(if ending == "eased" { last_target } else { "" });
+        last_target = target;
+        entries.push(Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![before], pods: vec![pod] });
         let denial = Cause::Diverged { pod: "web-0".into(), message: String::new() };
         let outcome = match ending {
-            "validated" | "reviewed" | "blind" => RunOutcome::ValidatedWithoutPersistence,
+            "validated" | "reviewed" | "blind" | "eased" => RunOutcome::ValidatedWithoutPersistence,
             "persisted" => RunOutcome::Persisted,
             "denied" => RunOutcome::RolledBack { cause: denial.clone() },
             "inconclusive" => RunOutcome::RolledBack { cause: Cause::StartupInconclusive { message: String::new() } },

@@ -64,16 +64,24 @@ impl PreflightRunner<'_> {
         let selector = SeriesSelector { scope, source, lookback: Duration::ZERO };
         let discovered = match self.cluster.services(self.connection).await {
             Ok(services) => discover(self.prometheus, self.connection, &services, &selector, self.clock.now()).await,
-            Err(error) => {
-                Err(DiscoveryFailure { reason: format!("discovery failed: {error}"), candidates: Vec::new() })
-            }
+            Err(error) => Err(DiscoveryFailure {
+                reason: format!("discovery failed: {error}"),
+                candidates: Vec::new(),
+                lacks_series: false,
+            }),
         };
         let source = match discovered {
             Ok(source) => source,
-            Err(DiscoveryFailure { reason, candidates }) => {
+            Err(DiscoveryFailure { reason, candidates, lacks_series }) => {
                 let needed_by = needed_by.to_owned();
                 let provider_hint = self.cluster.prometheus_hint(self.connection).await;
-                return Err(PreflightError::PrometheusNotConfigured { needed_by, reason, candidates, provider_hint });
+                return Err(PreflightError::PrometheusNotConfigured {
+                    needed_by,
+                    reason,
+                    candidates,
+                    provider_hint,
+                    lacks_series,
+                });
             }
         };
         let notice = format!("Using the discovered Prometheus: {source}");

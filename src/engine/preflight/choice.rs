@@ -45,9 +45,12 @@ impl PreflightRunner<'_> {
         }
 
         match Box::pin(self.check_analysis(report, &chosen, pods.to_vec(), strictness)).await {
-            Err(PreflightError::PrometheusNotConfigured { reason, provider_hint, .. }) if !named.is_enabled() => {
+            Err(PreflightError::PrometheusNotConfigured { reason, provider_hint, lacks_series, .. })
+                if !named.is_enabled() =>
+            {
                 report.notices.extend(provider_hint.map(|hint| format!("To check metrics, pass these flags {hint}")));
-                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, GapReason::NoPrometheus(reason)));
+                let reason = if lacks_series { GapReason::NoSeriesAtAll } else { GapReason::NoPrometheus(reason) };
+                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
             }
             // The run may reach a Prometheus that a plan cannot.
             Err(error) if !is_run && named.is_enabled() && !named.selects(auto::NAME) => {

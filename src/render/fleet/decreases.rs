@@ -21,7 +21,8 @@ pub(super) fn unmeasured_lines(items: &[FleetItem], is_multi_context: bool) -> V
         return Vec::new();
     }
 
-    let measured = plural(names_with(CutEvidence::Measured).len(), "decrease");
+    let measured = items.iter().filter(|item| item.cut_evidence().is_some_and(CutEvidence::has_metrics));
+    let measured = plural(measured.count(), "decrease");
     let all = name_list(without_data.iter().chain(&others), MAX_NAMES);
     let mut lines = vec![format!("{measured} measured, {unmeasured} checked for readiness only: {all}")];
     if !without_data.is_empty() {

@@ -62,10 +62,9 @@ pub(super) fn table(items: &[&FleetItem], columns: usize) -> String {
 fn checks(FleetItem { member, outcome }: &FleetItem) -> &'static str {
     let (metrics, startup) = match outcome.checks.as_deref() {
         None if outcome.outcome == Outcome::Planned => (member.is_judged_by_metrics, member.checks.startup),
-        Some((checks, scope)) if super::keeps_values(outcome) => (
-            CutEvidence::of(*checks, scope, member.is_single) == CutEvidence::Measured,
-            checks.startup == CheckResult::Passed,
-        ),
+        Some((checks, scope)) if super::keeps_values(outcome) => {
+            (CutEvidence::of(*checks, scope, member.is_single).has_metrics(), checks.startup == CheckResult::Passed)
+        }
         _ => return "",
     };
     match (metrics, startup) {

@@ -204,9 +204,12 @@ const fn is_held(result: &RunResult) -> bool {
 
 fn skip_note(result: &RunResult) -> Option<String> {
     let Conclusion::Stopped(StopReason::Inconclusive { evaluator, .. }) = &result.conclusion else { return None };
-    let correction =
-        if promql::is_custom(evaluator) { "To correct the query, repeat the rollout with the new one. " } else { "" };
-    Some(format!("{correction}With --skip-analysis, the run resumes without this verdict."))
+    let correction = if promql::is_custom(evaluator) {
+        " To correct the query, repeat the rollout with a new one of the same name."
+    } else {
+        ""
+    };
+    Some(format!("With --skip-analysis, the run resumes without this verdict.{correction}"))
 }
 
 fn denial_note(result: &RunResult) -> Option<String> {

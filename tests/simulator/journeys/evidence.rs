@@ -43,7 +43,6 @@ async fn a_decrease_without_data_is_no_canary_for_a_strict_merge() {
     let mut journey = Journey::in_clone(&[web(), unscraped]).await;
     journey.apply("The cluster has a Prometheus, which does not scrape api.", PROMETHEUS_SERVICE).await;
 
-    journey.variables.insert("KAPR_PROMETHEUS_SERVICE".into(), "monitoring/prometheus:web".into());
     journey.git("switch -c resize");
     journey.edit("api.yaml", "memory: 128Mi", "memory: 100Mi");
     journey.push_edit("memory: 128Mi", "memory: 100Mi");
@@ -59,4 +58,14 @@ async fn a_decrease_without_data_is_no_canary_for_a_strict_merge() {
     journey.kapr("adopt --from git --require-canary --dry-run -- ./deploy", 0).await;
     assert!(journey.read("api.yaml").contains("128Mi") && journey.read("web.yaml").contains("100Mi"));
     assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_two_queries_can_be_corrected() {
+    let mut journey = Journey::start(&[web(), PROMETHEUS_SERVICE.to_owned()]).await;
+    let rollout = "rollout deploy/web --limits=memory=100Mi --steps=100% --lookback=2m --analysis-timeout=1m --yes";
+    let working = format!("900000000=sum by (container) ({MEMORY})");
+
+    journey.kapr(&format!("{rollout} --promql 'a>1=absent_bytes' --promql 'b>{working}'"), 11).await;
+    journey.kapr(&format!("{rollout} --promql 'a>{working}'"), 0).await;
 }

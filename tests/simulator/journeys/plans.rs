@@ -250,7 +250,8 @@ async fn a_plan_lists_the_pods_of_each_node_at_most_once(
     #[case] denies_list: bool,
 ) {
     let nodes = (0..10).map(|index| NodeConfig::new(&format!("node-{index}"), "8", "64Gi")).collect();
-    let manifests = (0..workloads).map(|index| deployment(&format!("w{index}"), 1).replace("history: 7d", "history: 1m"));
+    let manifests =
+        (0..workloads).map(|index| deployment(&format!("w{index}"), 1).replace("history: 7d", "history: 1m"));
     let config = SandboxConfig { version, nodes, ..SandboxConfig::default() };
     let mut journey = Journey::on(config, &manifests.collect::<Vec<_>>()).await;
     let rule =

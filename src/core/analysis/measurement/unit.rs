@@ -36,6 +36,11 @@ impl Unit {
     /// `0.25`, `120ms` or `1.5%`.
     pub fn format(self, value: Decimal) -> String {
         match self {
+            // An error ratio of 0.004 must not look like its threshold of 0.001.
+            Self::Number if value > Decimal::ZERO && value < Decimal::percent(2) => {
+                let precise = format!("{value:.4}");
+                precise.strip_suffix("00").or_else(|| precise.strip_suffix('0')).unwrap_or(&precise).to_owned()
+            }
             Self::Number => format!("{value:.2}"),
             Self::Milliseconds if value < Decimal::from_integer(10) && value != Decimal::ZERO => {
                 format!("{value:.1}ms")

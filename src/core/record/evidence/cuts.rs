@@ -2,7 +2,8 @@
 
 use super::scope::CheckScope;
 use super::{CheckResult, Checks};
-use crate::core::analysis::caveat::{GapReason, OptionalCheck};
+use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
+use crate::core::analysis::evaluators::{promql, restarts};
 use crate::core::model::resources::{ContainerResources, Setting, format_values};
 use crate::core::record::journal::RunSummary;
 use crate::core::record::standing::lowered;
@@ -12,6 +13,8 @@ pub(crate) enum CutEvidence {
     /// An evaluator has passed that can find more than crashes.
     Measured,
     ReadinessOnly,
+    /// `--verify` found no container metrics for the pods, but a custom query has passed.
+    OnlyQueries,
     /// Readiness only, because `--verify` reached a Prometheus that had no series for the pods.
     NoData,
 }
@@ -20,33 +23,52 @@ pub(crate) enum CutEvidence {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct UnmeasuredCuts {
     pub readiness_only: ContainerResources,
+    pub only_queries: ContainerResources,
     pub without_data: ContainerResources,
 }
 
 impl CutEvidence {
     pub(crate) fn of(checks: Checks, scope: &CheckScope, is_single: bool) -> Self {
         // `--analyze` is refused without data, so only `--verify` records such a gap.
-        let mut whole =
-            scope.not_checked.iter().filter(|gap| gap.check == OptionalCheck::Metrics && gap.subject.is_empty());
-        if checks.metrics == CheckResult::Passed && scope.has_judged_metrics(is_single) {
-            Self::Measured
-        } else if whole.any(|gap| matches!(gap.reason, GapReason::NoSeriesAtAll | GapReason::NoSeriesWithLabels)) {
-            Self::NoData
-        } else {
-            Self::ReadinessOnly
+        let mut gaps = scope.not_checked.iter().filter(|gap| gap.check == OptionalCheck::Metrics);
+        let is_without_series =
+            |gap: &Gap| matches!(gap.reason, GapReason::NoSeriesAtAll | GapReason::NoSeriesWithLabels);
+
+        if checks.metrics != CheckResult::Passed || !scope.has_judged_metrics(is_single) {
+            let lacks_all = gaps.any(|gap| gap.subject.is_empty() && is_without_series(gap));
+            return if lacks_all { Self::NoData } else { Self::ReadinessOnly };
         }
+        let has_only_queries = scope.evaluators.iter().all(|name| promql::is_custom(name) || name == restarts::NAME);
+        if has_only_queries && gaps.any(is_without_series) { Self::OnlyQueries } else { Self::Measured }
     }
 
-    /// A later run that only repeats the amount, or checks less, does not change what the earlier ones have found.
-    fn of_cut(cut: &Setting, runs: &[RunSummary]) -> Self {
-        let validating =
-            runs.iter().rev().filter(|run| run.is_validated() && run.started.target.amount(&cut.slot).is_some());
-        let of_amount = validating.take_while(|run| run.started.target.has(cut));
-        let found = of_amount.filter(|run| has_lowered(run, cut)).map(Self::of_run).collect::<Vec<_>>();
-        [Self::Measured, Self::NoData]
-            .into_iter()
-            .find(|evidence| found.contains(evidence))
-            .unwrap_or(Self::ReadinessOnly)
+    pub(crate) const fn has_metrics(self) -> bool {
+        matches!(self, Self::Measured | Self::OnlyQueries)
+    }
+
+    /// What the runs have found that led from the template's amount to this one, or below it. A later run that repeats the
+    /// amount, or takes back part of the cut, has measured nothing.
+    fn of_cut(cut: &Setting, in_template: Option<u64>, runs: &[RunSummary]) -> Self {
+        let mut found = Vec::new();
+        for run in runs.iter().rev().filter(|run| run.is_validated()) {
+            let Some(amount) = run.started.target.amount(&cut.slot) else { continue };
+            if amount > cut.amount {
+                break;
+            }
+            if has_lowered(run, &Setting { amount, ..cut.clone() }) {
+                found.push(Self::of_run(run));
+            }
+            // Whatever an earlier run had lowered was gone by then.
+            let is_uncut = |before: &ContainerResources| {
+                before.amount(&cut.slot).is_none_or(|before| in_template.is_some_and(|template| before >= template))
+            };
+            if !run.baselines.is_empty() && run.baselines.iter().all(|(before, _)| is_uncut(before)) {
+                break;
+            }
+        }
+
+        let mut by_weight = [Self::Measured, Self::OnlyQueries, Self::NoData].into_iter();
+        by_weight.find(|evidence| found.contains(evidence)).unwrap_or(Self::ReadinessOnly)
     }
 
     fn of_run(run: &RunSummary) -> Self {
@@ -66,8 +88,9 @@ impl UnmeasuredCuts {
     pub(crate) fn of(validated: &ContainerResources, template: &ContainerResources, runs: &[RunSummary]) -> Self {
         let mut unmeasured = Self::default();
         for cut in lowered(validated, [template]).settings() {
-            match CutEvidence::of_cut(&cut, runs) {
+            match CutEvidence::of_cut(&cut, template.amount(&cut.slot), runs) {
                 CutEvidence::Measured => {}
+                CutEvidence::OnlyQueries => unmeasured.only_queries.set(cut),
                 CutEvidence::ReadinessOnly => unmeasured.readiness_only.set(cut),
                 CutEvidence::NoData => unmeasured.without_data.set(cut),
             }
@@ -75,9 +98,19 @@ impl UnmeasuredCuts {
         unmeasured
     }
 
-    pub(crate) fn readiness_note(&self) -> Option<String> {
-        let values = Some(&self.readiness_only).filter(|values| !values.is_empty())?;
-        Some(format!("{} was checked for readiness only", format_values(values)))
+    /// Those that refuse nothing.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if !self.only_queries.is_empty() {
+            let values = format_values(&self.only_queries);
+            notes.push(format!(
+                "{values} was checked only by a custom query, because Prometheus had no container metrics"
+            ));
+        }
+        if !self.readiness_only.is_empty() {
+            notes.push(format!("{} was checked for readiness only", format_values(&self.readiness_only)));
+        }
+        notes
     }
 
     pub(crate) fn no_data_note(&self) -> Option<String> {
@@ -85,7 +118,7 @@ impl UnmeasuredCuts {
     }
 
     pub(crate) fn notes(&self) -> impl Iterator<Item = String> + use<> {
-        self.no_data_note().into_iter().chain(self.readiness_note())
+        self.no_data_note().into_iter().chain(self.warnings())
     }
 }
 

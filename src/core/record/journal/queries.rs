@@ -8,16 +8,18 @@ use crate::core::analysis::evaluators::promql;
 use crate::core::analysis::policy::{AnalysisPolicy, PromqlCheck};
 
 impl Run {
-    /// The `requested` queries, if they correct those of the run. They must have the same names and directions, so that a
-    /// correction never removes a check.
-    pub(crate) fn corrected_queries<'a>(&self, requested: &'a AnalysisPolicy) -> Option<&'a [PromqlCheck]> {
+    /// The run's queries with those of `requested`, if that corrects any. A correction keeps the name and the direction, so
+    /// that it never removes a check.
+    pub(crate) fn corrected_queries(&self, requested: &AnalysisPolicy) -> Option<Vec<PromqlCheck>> {
         let recorded = &self.started.policy.analysis;
         let has_steps_left =
             matches!(self.stage, Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. });
-        let corrected = AnalysisPolicy { promql: requested.promql.clone(), ..recorded.clone() };
+        let queries =
+            recorded.promql.iter().map(|old| requested.promql.iter().find(|new| new.name == old.name).unwrap_or(old));
+        let corrected = AnalysisPolicy { promql: queries.cloned().collect(), ..recorded.clone() };
 
         let differs = recorded.selects(promql::NAME) && corrected != *recorded;
-        (has_steps_left && differs && names(&corrected) == names(recorded)).then_some(&requested.promql)
+        (has_steps_left && differs && names(&corrected) == names(recorded)).then_some(corrected.promql)
     }
 
     /// What the old queries have measured in the current step no longer counts.

@@ -161,9 +161,11 @@ fn every_command_has_its_action(#[case] review: Review, #[case] decision: &str, 
 /// A `blind` run has found no data in Prometheus.
 #[rstest]
 #[case::without_data("cpu=50m", &["blind cpu=50m"], true)]
-#[case::repeated_beside_another_value("cpu=50m mem=256Mi", &["blind cpu=50m", "validated cpu=50m mem=256Mi"], true)]
+#[case::repeated_beside_another_value("cpu=50m mem=256Mi", &["blind cpu=50m", "eased cpu=50m mem=256Mi"], true)]
+#[case::from_the_template_again("cpu=50m", &["blind cpu=50m", "validated cpu=50m"], false)]
 #[case::without_verify("cpu=50m", VALIDATED, false)]
 #[case::another_amount_since("cpu=60m", &["blind cpu=50m", "validated cpu=60m"], false)]
+#[case::eased_since("cpu=60m", &["blind cpu=50m", "eased cpu=60m"], true)]
 #[case::an_increase("cpu=200m", &["blind cpu=200m"], false)]
 fn only_a_strict_merge_refuses_a_cut_without_data(#[case] head: &str, #[case] runs: &[&str], #[case] is_refused: bool) {
     let review = review(&branch(head), "", runs);
