@@ -67,7 +67,13 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "values": release["config"],
         "manifest": release["manifest"],
     });
-    Some(json!({"chart": chart, "config": release["config"], "revision": release["version"], "installed": installed}))
+    Some(json!({
+        "chart": chart,
+        "config": release["config"],
+        "revision": release["version"],
+        "deployedAt": release["info"]["last_deployed"],
+        "installed": installed,
+    }))
 }
 
 /// The values of the last revisions before this one, as far as Helm has kept them. They may contain secrets.

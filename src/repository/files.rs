@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::discovery::helmfile::ReadHelmfiles;
 use super::git_tree::{self, Blob, Tree};
 use super::memo::Memo;
+use super::revisions::Revisions;
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
@@ -44,6 +45,7 @@ pub struct Files {
     parsed_edits: Memo<String, Arc<[Value]>>,
     pub(super) helmfiles: ReadHelmfiles,
     creatable: Memo<String, bool>,
+    pub(super) revisions: Revisions,
 }
 
 impl Files {
@@ -58,7 +60,8 @@ impl Files {
 
     /// Paths, modes and links are git's. The work tree at `root` supplies the contents that it has.
     pub(crate) fn of_tree(root: &Path, tree: Tree) -> std::io::Result<Self> {
-        let mut files = Self { root: root.to_owned(), submodules: tree.submodules, ..Self::default() };
+        let revisions = Revisions::new(root, tree.commit);
+        let mut files = Self { root: root.to_owned(), revisions, submodules: tree.submodules, ..Self::default() };
         for (name, blob) in tree.blobs {
             // A sparse checkout lacks files, and `core.symlinks=false` makes a link a file.
             let has_mode = |found: std::fs::Metadata| if blob.is_link { found.is_symlink() } else { found.is_file() };

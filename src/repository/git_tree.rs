@@ -29,6 +29,8 @@ pub(crate) struct Tree {
     pub differing: BTreeSet<String>,
     /// The directories of the submodules whose files are included.
     pub submodules: BTreeSet<String>,
+    /// The commit whose history leads to these files.
+    pub commit: Option<String>,
 }
 
 impl Tree {
@@ -127,7 +129,7 @@ impl Git {
         // This fails in a repository without commits.
         let committed = self.list_tree("HEAD").await.unwrap_or_default();
         let staged = self.query("ls-files", &["-z", "--stage"]).await?;
-        let mut tree = Tree { blobs: blobs(&committed), ..Tree::default() };
+        let mut tree = Tree { blobs: blobs(&committed), commit: Some("HEAD".to_owned()), ..Tree::default() };
         tree.blobs.extend(blobs(&staged));
         for Entry { mode, path, .. } in entries(&staged) {
             // One that git does not open counts as not checked out.
@@ -149,7 +151,8 @@ impl Git {
         let tagged = self.query("ls-files", &["-v", "-z"]).await?;
         let unwatched = split_nul(&tagged).filter(|entry| !entry.starts_with("H "));
         differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
-        let mut tree = Tree { blobs: blobs(&listed), differing, submodules: BTreeSet::new() };
+        let mut tree =
+            Tree { blobs: blobs(&listed), differing, submodules: BTreeSet::new(), commit: Some(id.to_owned()) };
         for Entry { mode, id: commit, path } in entries(&listed) {
             if mode == SUBMODULE_MODE
                 && let Some(submodule) = self.submodule(path)

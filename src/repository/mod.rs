@@ -19,6 +19,7 @@ mod config;
 mod consumers;
 pub(crate) mod deploy;
 mod discovery;
+mod doubt;
 mod edit;
 pub(crate) mod error;
 pub mod files;
@@ -37,6 +38,7 @@ mod memo;
 pub(crate) mod operated;
 mod question;
 mod render;
+mod revisions;
 mod saved;
 
 pub use self::advice::Advice;
@@ -46,6 +48,7 @@ use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 pub use self::discovery::declaration::{Declaration, DeclaredRelease};
 use self::discovery::select::Lookup;
+use self::doubt::Doubt;
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
 pub use self::edit::take_out::TakeOut;
@@ -107,6 +110,11 @@ pub struct PlacementOptions {
 }
 
 impl Placement {
+    /// Why the result is not verified by rendering.
+    pub fn unverified(&self) -> Option<String> {
+        self.doubts.text()
+    }
+
     /// All that changes besides the desired values.
     pub(crate) fn also_changes(&self) -> BTreeSet<String> {
         self.shared_with.iter().map(Hint::to_data).chain(self.followers.iter().cloned()).collect()
@@ -326,11 +334,11 @@ fn with_saved_flags(mut placement: Placement, lookup: &Lookup<'_>) -> Result<Pla
 /// reason is the error.
 fn with_unknown_consumers(mut placement: Placement, is_strict: bool) -> Result<Placement, String> {
     let risky = placement.unknown_consumers.iter().filter(|consumer| consumer.usage > Usage::Reads);
-    let names = risky.map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let reason = (!names.is_empty()).then(|| format!("the edited file may be overwritten or deployed by {names}"));
-    placement.unverified =
-        placement.unverified.into_iter().chain(reason).reduce(|first, second| format!("{first}; {second}"));
-    match placement.unverified {
+    let risky = risky.cloned().collect::<Vec<_>>();
+    if !risky.is_empty() {
+        placement.doubts.add(Doubt::UnknownConsumers(risky));
+    }
+    match placement.unverified() {
         Some(reason) if is_strict => Err(reason),
         _ => Ok(placement),
     }
@@ -358,7 +366,7 @@ fn is_environment_known(live: &LiveSource) -> bool {
 /// For a placement from an entry without a cluster, which may belong to another environment.
 fn mark_unverified_if_environment_unknown(mut placement: Placement, live: &LiveSource) -> Placement {
     if !is_environment_known(live) {
-        placement.unverified.get_or_insert_with(|| format!("the entry in {CONFIG_FILE} names no cluster"));
+        placement.doubts.add(Doubt::EntryWithoutCluster);
     }
     placement
 }

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::discovery::facts::{Mismatch, Remaining, rule_out};
+use super::discovery::owner::application_sources;
 use super::discovery::release::InstalledValues;
 use super::discovery::select::Lookup;
 use super::edit::order::looks_shared;
 use super::error::{Absence, PlacementError};
-use super::files::{ancestors, folder};
+use super::files::{ancestors, folder, join};
 use super::json::{self, merge_maps};
 use super::live::GitOpsOwner;
 use super::render::build::Build;
@@ -34,6 +35,11 @@ pub enum Question {
 impl Lookup<'_> {
     /// `None` if the error is not about the choice of a source, or if no flag could name it.
     pub(super) fn question_after(&self, error: &PlacementError) -> Option<Question> {
+        if let Some(chart) = self.chart_behind_plugin().filter(|_| !self.options.names_source()) {
+            let release = self.release_identity(None).qualified_name();
+            return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
+        }
+
         let files = match error {
             PlacementError::Ambiguous { files, .. } => files.clone(),
             _ if self.options.names_source() => return None,
@@ -69,6 +75,13 @@ impl Lookup<'_> {
             return Some(Question::File { owner, choices: self.possible_manifests() });
         }
         self.release_question()
+    }
+
+    /// The directory of the chart that the live Application passes to a plugin, which supplies the values files.
+    pub(super) fn chart_behind_plugin(&self) -> Option<String> {
+        let [source] = application_sources(self.live.owners.first()?) else { return None };
+        let path = join("", source["path"].as_str()?).filter(|path| self.snapshot.files.is_chart(path))?;
+        source.get("plugin").map(|_| if path.is_empty() { ".".to_owned() } else { path })
     }
 
     fn release_question(&self) -> Option<Question> {

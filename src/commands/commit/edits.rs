@@ -131,7 +131,9 @@ impl<'a> Planning<'a> {
     }
 
     async fn add(&mut self, present: &'a WorkloadState) -> CommandResult<()> {
-        let may_go_on = !self.is_named() || (self.selected.len() > 1 && present.is_undoing());
+        // The printed declaration names all workloads of its release, and one of them may have no key for its resources.
+        let is_declaring = self.chooser.planner.options().names_chart();
+        let may_go_on = !self.is_named() || (self.selected.len() > 1 && (present.is_undoing() || is_declaring));
         match Box::pin(self.plan(present)).await? {
             Ok(item) => {
                 self.chooser.planner.update(|repository| repository.apply(item.placement.files.clone()));
@@ -409,7 +411,10 @@ fn report(name: &str, item: &CommitItem) {
     if !placement.changes.is_empty() {
         inform(&item.sharing_notes);
     }
-    let unverified = placement.unverified.iter().map(|reason| format!("{name}: not verified: {reason}").into());
+    if let Some(chart) = placement.chart_behind_plugin.as_ref().filter(|_| !placement.changes.is_empty()) {
+        inform(&[format!("{name}: kapr has rendered {chart} with Helm alone, and has not run its Argo CD plugin")]);
+    }
+    let unverified = placement.unverified().into_iter().map(|reason| format!("{name}: not verified: {reason}").into());
     let shared = placement.shared_with.iter().map(|other| hint![format!("{name}: this also changes "), other]);
     let unsynced = placement.unsynced.iter().map(|file| format!("{name}: {}", unsynced_text(file)).into());
     let followers = followers_text(&placement.followers).map(|text| format!("{name}: {text}").into());

@@ -35,7 +35,7 @@ impl Chooser<'_> {
         let changes = placement.changes.iter().map(|change| format!("{}: {}", change.container, change.describe()));
         let edit = EditSummary {
             changes: changes.collect(),
-            unverified: placement.unverified.clone(),
+            unverified: placement.unverified(),
             custom_resource: placement.custom_resource.clone(),
             shared_with: placement
                 .shared_with

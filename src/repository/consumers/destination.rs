@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use super::kind::Kind;
 use super::stages::{PRODUCTION, stages, stages_of_title};
 use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
+use crate::manifest::path::json_documents;
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::base_name;
 use crate::repository::json;
@@ -99,7 +100,9 @@ impl Destination {
             {
                 destination.read(&variants, is_fixed);
             }
-            destination.is_repeated |= is_fixed && text.kind != Kind::Script && is_in(&[REPEAT_KEYS], first);
+            if is_fixed && text.kind != Kind::Script && is_in(&[REPEAT_KEYS], first) {
+                destination.add_targets(&lines[index..]);
+            }
         }
         let is_name = |index: &usize| {
             text.kind != Kind::Script && lines[*index].trim_start_matches([' ', '-']).starts_with("name:")
@@ -126,6 +129,14 @@ impl Destination {
         // Flux installs this release, so it is not the one that is being edited.
         destination.is_repeated |= text.text.contains("kind: HelmRelease");
         destination
+    }
+
+    /// `lines` start with a key that lists where the file goes.
+    fn add_targets(&mut self, lines: &[String]) {
+        match only_item(lines) {
+            Some(target) => self.cluster = self.cluster.take().or(Some(target)),
+            None => self.is_repeated = true,
+        }
     }
 
     /// Takes what is still unknown from a line. `variants`: its words for each value of its variables.
@@ -192,6 +203,24 @@ pub(super) fn has_destination(text: &Text, statement: &Statement) -> bool {
         || text.mentions_deploying && text.headings(statement.line).iter().any(is_stage)
 }
 
+/// The name in a YAML list of one, such as `clusters: [eu]`. `lines` start with its key.
+fn only_item(lines: &[String]) -> Option<String> {
+    let (first, rest) = lines.split_first()?;
+    let key = first.trim_start_matches([' ', '-']);
+    let column = first.len() - key.len();
+    let is_below = |line: &&String| {
+        let content = line.trim_start();
+        let depth = line.len() - content.len();
+        content.is_empty() || content.starts_with('#') || depth > column || depth == column && content.starts_with('-')
+    };
+
+    let field = [key].into_iter().chain(rest.iter().take_while(is_below).map(String::as_str));
+    let map = json_documents(&field.collect::<Vec<_>>().join("\n")).pop()?;
+    let [name] = json::items(map.as_object()?.values().next()?) else { return None };
+    let is_plain = |name: &&str| name.chars().all(|next| next.is_alphanumeric() || "-_.".contains(next));
+    name.as_str().filter(is_plain).map(str::to_owned)
+}
+
 fn differ(left: Option<&String>, right: Option<&String>) -> bool {
     left.zip(right).is_some_and(|(left, right)| left != right)
 }
@@ -227,4 +256,22 @@ fn release_name(words: &[String]) -> Option<&str> {
     // After any other flag, it is not clear which word is its value.
     let first = words[verb + 1..].iter().find(|word| !is_in(&[SWITCHES], word))?;
     Some(first.as_str()).filter(|name| !name.is_empty() && !name.starts_with(['-', '.']) && !name.contains('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("  clusters: [eu]\n  path: a", Some("eu"))]
+    #[case("- clusters:\n  - eu\n  path: a\n- clusters: [us]", Some("eu"))]
+    #[case("clusters:\n  - eu\n\n  # later\n  - us", None)]
+    #[case("clusters: [eu, us]", None)]
+    #[case("clusters: ['*']", None)]
+    #[case("clusters:\n- selector: {}", None)]
+    #[case("for_each = var.clusters", None)]
+    fn a_list_of_one_name_has_one_target(#[case] text: &str, #[case] want: Option<&str>) {
+        let lines = text.lines().map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(super::only_item(&lines).as_deref(), want);
+    }
 }

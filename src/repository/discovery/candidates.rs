@@ -12,6 +12,7 @@ use super::facts::{Mismatch, Remaining, prefer, rule_out};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use super::select::{CandidateSource, Lookup};
 use crate::repository::committed::settings::mentions_resources;
+use crate::repository::doubt::Doubts;
 use crate::repository::error::{Absence, PlacementError};
 use crate::repository::files::is_kustomization;
 use crate::repository::json;
@@ -43,6 +44,10 @@ fn pulled_name(build: &Build) -> Option<&str> {
         Build::Helm(HelmBuild { chart: ChartSource::Remote { name, .. }, .. }) => Some(name),
         _ => None,
     }
+}
+
+fn values_files(source: &CandidateSource) -> Vec<String> {
+    if let Build::Helm(helm) = &source.resolved.leaf { helm.files.clone() } else { Vec::new() }
 }
 
 impl Lookup<'_> {
@@ -135,7 +140,7 @@ impl Lookup<'_> {
                     pipeline,
                     resolved,
                     rendered,
-                    unverified_reason: None,
+                    doubts: Doubts::default(),
                     is_named_by_owner: false,
                     twins: Vec::new(),
                 });
@@ -173,10 +178,12 @@ impl Lookup<'_> {
             source.rendered.as_ref().map(|own| Mismatch::of_workload(own, &self.live.workload)).unwrap_or_default()
         });
         if let Some(installed) = self.installed_values() {
-            installed.prefer_equal(&mut sources, self.desired, |source, snapshot| match &source.resolved.leaf {
-                Build::Helm(helm) => user_values(snapshot, helm),
-                // No values equal this.
-                _ => Value::Bool(false),
+            installed.prefer_equal(&mut sources, self.desired, values_files, |source, snapshot| {
+                match &source.resolved.leaf {
+                    Build::Helm(helm) => user_values(snapshot, helm),
+                    // No values equal this.
+                    _ => Value::Bool(false),
+                }
             });
         }
         sources.sort_by_cached_key(|source| self.catalog.is_parked(&source.pipeline));

@@ -42,8 +42,8 @@ impl Lookup<'_> {
         }
 
         let selected = selected?;
-        let unverified_reason = self.check_declared_release(&helm)?;
-        Ok(CandidateSource { unverified_reason, is_named_by_owner: self.live.owner().is_some(), ..selected })
+        let doubt = self.check_declared_release(&helm)?;
+        Ok(CandidateSource { is_named_by_owner: self.live.owner().is_some(), ..selected }.doubted(doubt))
     }
 
     /// Whether a build is that of the declaration.

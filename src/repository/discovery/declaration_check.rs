@@ -12,6 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use super::facts::{Mismatch, facts};
 use super::select::Lookup;
 use crate::core::model::workload::WorkloadRef;
+use crate::repository::doubt::Doubt;
 use crate::repository::error::{PlacementError, list};
 use crate::repository::files::{Edits, Snapshot, folder};
 use crate::repository::memo::Memo;
@@ -27,7 +28,7 @@ pub(crate) enum Finding {
     /// Nothing tells the environments apart.
     Neutral,
     /// It differs, for this reason, but nothing else fits better.
-    Doubted(String),
+    Doubted(Doubt),
     Contradicted(PlacementError),
     /// It rules out all other environments.
     Confirmed,
@@ -47,7 +48,7 @@ impl Findings {
         declaration: String,
         workload: &WorkloadRef,
         examine: impl FnOnce() -> Finding,
-    ) -> Result<Option<String>, PlacementError> {
+    ) -> Result<Option<Doubt>, PlacementError> {
         let own = self.by_workload.get_or_compute((declaration.clone(), workload.clone()), examine);
 
         let mut all = self.by_declaration.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,7 +73,7 @@ struct Rival {
 
 impl Lookup<'_> {
     /// Returns why an edit is not verified.
-    pub(super) fn check_declared_release(&self, helm: &HelmBuild) -> Result<Option<String>, PlacementError> {
+    pub(super) fn check_declared_release(&self, helm: &HelmBuild) -> Result<Option<Doubt>, PlacementError> {
         let unedited = Lookup { snapshot: Snapshot { edits: &Edits::new(), ..self.snapshot }, ..*self };
         let declaration = format!("{:?} {:?} {:?}", self.live.release_key(), helm.namespace, helm.files);
         self.catalog.findings.check(declaration, self.workload, || unedited.examine(helm))
@@ -100,7 +101,7 @@ impl Lookup<'_> {
         if of_last_file.is_empty() {
             return Finding::Neutral;
         }
-        Finding::Doubted(format!("the cluster differs from the declared source in {}", field_list(&of_last_file)))
+        Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
     }
 
     /// Names only fields, because their values may be secret.

@@ -2,7 +2,8 @@
 //!
 //! A fact is a field of a live object or of the installed values, other than resources, replicas and image tags. It
 //! rules a source out if that source disagrees with it while another one agrees. A field with which no source agrees,
-//! such as a secret from outside git, proves nothing. If each source is contradicted by some fact, none is chosen.
+//! such as a secret from outside git, proves nothing. If each source is contradicted by some fact, one is chosen only if
+//! more than twice as many contradict each of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,14 +74,16 @@ impl Mismatch {
         self.source.keys().filter(|field| self.live.contains_key(*field))
     }
 
-    /// Whether the facts speak against `other`, and none contradicts this source in favor of `other`.
+    /// Whether the facts speak against `other`.
     ///
-    /// A field that only one side has may wait for a deploy, or come from outside git. This source may have a few of
-    /// those, if far more speaks against `other`.
+    /// A field that only one side has may wait for a deploy, or come from outside git. One that contradicts this source in
+    /// favor of `other` may have been changed by hand. This source may have a few of either, if far more speaks against
+    /// `other`.
     pub(crate) fn rules_out(&self, other: &Self) -> bool {
         let only_own = &self.fields() - &other.fields();
         let only_others = &other.fields() - &self.fields();
-        !other.corrects(self) && 2 * only_own.len() < only_others.len()
+        let is_outweighed = !other.corrects(self) || 2 * other.corrections(self) < self.corrections(other);
+        is_outweighed && 2 * only_own.len() < only_others.len()
     }
 
     /// Whether `other`, which the user has declared, fits the cluster worse. That takes less than to choose a source.
@@ -90,7 +93,11 @@ impl Mismatch {
 
     /// Whether this source has the live value of a field for which `other` has another.
     pub(crate) fn corrects(&self, other: &Self) -> bool {
-        other.contradicted().any(|field| !self.live.contains_key(field))
+        self.corrections(other) > 0
+    }
+
+    fn corrections(&self, other: &Self) -> usize {
+        other.contradicted().filter(|field| !self.live.contains_key(*field)).count()
     }
 }
 
@@ -224,6 +231,8 @@ mod tests {
     #[case::a_hotfix("{replicas: 2, cpu: 1}", ["{replicas: 9, cpu: 4}", "{replicas: 2, cpu: 1}"], &[0, 1])]
     #[case::a_release("[{name: A_TAG, value: 2}]", ["[{name: A_TAG, value: 1}]", "[{name: A_TAG, value: 2}]"], &[0, 1])]
     #[case::an_inserted_item("[{name: a, v: 1}]", ["[{name: b}, {name: a, v: 1}]", "[{name: a, v: 2}, {name: b}]"], &[0])]
+    #[case::changed_by_hand("{a: 1, b: 1, c: 1, log: 2}", ["{a: 1, b: 1, c: 1, log: 1}", "{a: 2, b: 2, c: 2, log: 2}"], &[0])]
+    #[case::a_narrow_majority("{a: 1, b: 1, log: 2}", ["{a: 1, b: 1, log: 1}", "{a: 2, b: 2, log: 2}"], &[0, 1])]
     #[case::no_majority("{a: 1, b: 1, c: 1, d: 1}", ["{a: 2, b: 1, c: 1, d: 1}", "{a: 1}"], &[0, 1])]
     fn only_a_fact_rules_a_source_out(#[case] live: &str, #[case] sources: [&str; 2], #[case] want: &[usize]) {
         let mut remaining = vec![0, 1];

@@ -5,21 +5,26 @@
 //!
 //! - `apps/dex/values.yaml` is no rival to `apps/kong/values.yaml` if both `dex` and `kong` are installed. kapr lists
 //!   the names of the releases in all namespaces, or else in the command's.
-//! - A file that equals the installed values wins, unless another one equals those of an earlier revision.
+//! - A file that equals the installed values wins, unless another one equals those of an earlier revision of the release.
+//! - A file that has equalled them in a recent commit counts as equal, because its change may still wait for a deploy.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::facts::{contradictions, is_resource, is_volatile, prefer};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, is_well_formed, json_documents};
-use crate::repository::files::{Edits, Snapshot, base_name, is_gotmpl};
+use crate::repository::files::{Edits, Files, Snapshot, base_name, is_gotmpl};
 use crate::repository::json::{self, JsonPath, differences, last_key, leaves, merge_maps};
+
+/// How much older than its deploy the deployed commit may be.
+const DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(24);
 
 #[derive(Clone, Copy)]
 pub(crate) struct InstalledValues<'a> {
@@ -28,6 +33,8 @@ pub(crate) struct InstalledValues<'a> {
     pub config: &'a Value,
     /// Those of its last revisions.
     pub earlier: &'a [Value],
+    /// The start of time if it is unknown.
+    pub deployed_at: Timestamp,
 }
 
 impl<'a> InstalledValues<'a> {
@@ -88,23 +95,61 @@ impl<'a> InstalledValues<'a> {
         self.equals(&InstalledValues { snapshot, ..*self }.values_of(file), desired)
     }
 
+    /// The earlier contents of the files from which the release may have been installed.
+    pub(crate) fn deployable_revisions(&self, files: &[String]) -> Vec<Edits> {
+        let since = self.deployed_at.checked_sub(DEPLOY_DELAY).unwrap_or(Timestamp::MIN);
+        self.snapshot.files.revisions.of(files, since)
+    }
+
+    /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
+    pub(crate) fn has_equalled(&self, file: &str) -> bool {
+        self.is_equal_file(file, &ContainerResources::new())
+            || self.deployable_revisions(&[file.to_owned()]).iter().any(|revision| self.is_equal_in(revision, file))
+    }
+
+    /// The files that had exactly the installed values when the release was deployed, or later, and have changed since.
+    pub(crate) fn formerly_equal_files(&self) -> Vec<String> {
+        let Files { revisions, .. } = self.snapshot.files;
+        let mut changed = revisions.changed_since(self.deployed_at);
+        changed.retain(|file| self.snapshot.files.text(file).is_some_and(|text| !is_manifest(text)));
+
+        let was_equal = |file: &String| {
+            revisions
+                .of(std::slice::from_ref(file), self.deployed_at)
+                .iter()
+                .any(|revision| self.is_equal_in(revision, file))
+        };
+        changed.into_iter().filter(was_equal).collect()
+    }
+
+    fn is_equal_in(&self, revision: &Edits, file: &str) -> bool {
+        let snapshot = Snapshot { edits: revision, ..self.snapshot };
+        self.equals(&InstalledValues { snapshot, ..*self }.values_of(file), &ContainerResources::new())
+    }
+
     /// Keeps the candidates that have exactly the installed values, if any has. One that had those of an earlier
     /// revision stays too, because a hotfix with `--set` may have made the release equal to another environment.
     ///
-    /// `values_of` is asked with and without the edits for other workloads.
+    /// `values_of` is asked with and without the edits for other workloads, and for the recent revisions of `files_of`.
     pub(crate) fn prefer_equal<T>(
         &self,
         candidates: &mut Vec<T>,
         desired: &ContainerResources,
+        files_of: impl Fn(&T) -> Vec<String>,
         values_of: impl Fn(&T, Snapshot<'_>) -> Value,
     ) {
         let snapshots = [Snapshot { edits: &Edits::new(), ..self.snapshot }, self.snapshot];
         let has = |candidate: &T, config: &'a Value| {
             snapshots.iter().any(|snapshot| Self { config, ..*self }.equals(&values_of(candidate, *snapshot), desired))
         };
-        if candidates.len() > 1 && candidates.iter().any(|candidate| has(candidate, self.config)) {
+        let had = |candidate: &T| {
+            let revisions = self.deployable_revisions(&files_of(candidate));
+            let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..self.snapshot }));
+            values.any(|values| self.equals(&values, &ContainerResources::new()))
+        };
+        if candidates.len() > 1 && (candidates.iter().any(|one| has(one, self.config)) || candidates.iter().any(had)) {
             candidates
-                .retain(|candidate| self.earlier.iter().chain([self.config]).any(|config| has(candidate, config)));
+                .retain(|one| self.earlier.iter().chain([self.config]).any(|config| has(one, config)) || had(one));
         }
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::catalog::Catalog;
@@ -16,6 +17,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
 use crate::repository::consumers::stages::is_sibling_stage;
+use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::edit::forecast::Forecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, default_values, is_kustomization};
@@ -44,11 +46,17 @@ pub(crate) struct CandidateSource {
     /// The rendered workload; `None` if its chart cannot be rendered.
     pub rendered: Option<Value>,
     /// Why the pipeline may not be the one that deploys the workload.
-    pub unverified_reason: Option<String>,
+    pub doubts: Doubts,
     /// Argo CD or Flux names this source, so scripts are not needed to tell what deploys the workload.
     pub is_named_by_owner: bool,
     /// The other Helmfile environments or declarations that the cluster may have. An edit must change all of them.
     pub twins: Vec<Pipeline>,
+}
+
+impl CandidateSource {
+    pub(super) fn doubted(self, doubts: impl IntoIterator<Item = Doubt>) -> Self {
+        Self { doubts: self.doubts.with(doubts), ..self }
+    }
 }
 
 impl<'a> Lookup<'a> {
@@ -81,15 +89,17 @@ impl<'a> Lookup<'a> {
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
         let has_explicit_path = self.options.names_source();
-        let unverified_reason = match self.select_among(owned) {
+        let about_owner = match self.select_among(owned) {
             Ok(selected) => {
-                let unverified_reason = self.other_repository().or_else(|| self.missing_parent());
-                return Ok(CandidateSource { unverified_reason, is_named_by_owner: true, ..selected });
+                let doubts = self.other_repository().into_iter().chain(self.missing_parent());
+                return Ok(CandidateSource { is_named_by_owner: true, ..selected }.doubted(doubts));
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
-            Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),
+            Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => {
+                Some(Doubt::NotRendered { reason })
+            }
             Err(PlacementError::Absent { .. }) if has_explicit_path || !is_owner_known => {
-                owner.map(|owner| format!("the source of {owner} was not found"))
+                owner.map(|owner| Doubt::OwnerSourceNotFound { owner: owner.to_string() })
             }
             Err(error) => return Err(error),
         };
@@ -98,11 +108,11 @@ impl<'a> Lookup<'a> {
                 PlacementError::Absent { .. } => self.split_values_error().unwrap_or(error),
                 error => error,
             });
-            self.confirm(selected?, unverified_reason.clone())
+            self.confirm(selected?.doubted(about_owner.clone()))
         };
         match self.select_in_helmfiles() {
             Some(declared) if self.options.declared_environment().is_some() => declared,
-            Some(Ok(selected)) => self.confirm(selected, unverified_reason.clone()),
+            Some(Ok(selected)) => self.confirm(selected.doubted(about_owner.clone())),
             Some(Err(error @ (PlacementError::Ambiguous { .. } | PlacementError::NotRead { .. }))) => Err(error),
             // The release may also have been installed without the helmfile.
             Some(Err(error)) => unowned().map(|selected| self.with_helmfile_doubt(selected)).map_err(|_| error),
@@ -118,13 +128,9 @@ impl<'a> Lookup<'a> {
     }
 
     /// Checks a source that no owner points to against the cluster.
-    fn confirm(
-        &self,
-        selected: CandidateSource,
-        unverified_reason: Option<String>,
-    ) -> Result<CandidateSource, PlacementError> {
+    fn confirm(&self, selected: CandidateSource) -> Result<CandidateSource, PlacementError> {
         let has_explicit_path = self.options.named_file().is_some();
-        let unverified_reason = unverified_reason.or_else(|| selected.unverified_reason.clone());
+
         if let Build::Helm(helm @ HelmBuild { helmfile: None, .. }) = &selected.pipeline.root
             && selected.pipeline.hops.is_empty()
             && self.options.file.is_none()
@@ -137,28 +143,34 @@ impl<'a> Lookup<'a> {
             && let Some(rendered) = &selected.rendered
         {
             // Without the installed values, only equal resources suggest that nothing overrides the chart's files.
-            let reason = "the values that the chart was installed with are not readable".to_owned();
+            let doubt = Doubt::InstalledValuesUnreadable;
             let resources = |workload| {
                 json::containers(workload)
                     .map(|(_, container)| json::resources(&container["resources"]))
                     .collect::<Vec<_>>()
             };
             if resources(rendered) != resources(&self.live.workload) {
-                return Err(PlacementError::Unrenderable { workload: self.workload.clone(), reason });
+                return Err(PlacementError::Unrenderable {
+                    workload: self.workload.clone(),
+                    reason: doubt.to_string(),
+                });
             }
-            return Ok(CandidateSource { unverified_reason: unverified_reason.or(Some(reason)), ..selected });
+            return Ok(selected.doubted([doubt]));
         }
         let mismatch = self.values_mismatch(&selected.resolved.leaf);
         if has_explicit_path {
-            return Ok(CandidateSource { unverified_reason: unverified_reason.or(mismatch), ..selected });
+            return Ok(selected.doubted(mismatch));
         }
-        if let Some(reason) = mismatch.or_else(|| self.possible_base(&selected)) {
+        if let Some(rival) = self.former_rival(&selected.resolved.leaf) {
+            let origins = vec![selected.pipeline.label(), rival];
+            return Err(PlacementError::Ambiguous { workload: self.workload.clone(), origins, files: Vec::new() });
+        }
+        if let Some(reason) = mismatch.map(|doubt| doubt.to_string()).or_else(|| self.possible_base(&selected)) {
             let (workload, origin) = (self.workload.clone(), selected.pipeline.label());
             return Err(PlacementError::Unconfirmed { workload, origin, reason });
         }
-        let unverified_reason = unverified_reason.or_else(|| self.label_mismatch(&selected));
-        let unverified_reason = unverified_reason.or_else(|| self.found_only_by_name(&selected.resolved.leaf));
-        Ok(CandidateSource { unverified_reason, ..selected })
+        let doubts = self.label_mismatch(&selected).into_iter().chain(self.found_only_by_name(&selected.resolved.leaf));
+        Ok(selected.doubted(doubts))
     }
 
     pub(crate) fn installed_values(&self) -> Option<InstalledValues<'a>> {
@@ -167,6 +179,7 @@ impl<'a> Lookup<'a> {
             snapshot: self.snapshot,
             config: &release["config"],
             earlier: json::items(&release["earlier"]),
+            deployed_at: string(&release["deployedAt"]).parse().unwrap_or(Timestamp::MIN),
         })
     }
 
@@ -221,46 +234,61 @@ impl<'a> Lookup<'a> {
     }
 
     /// Why the result is unverified if Argo CD syncs from another repository.
-    fn other_repository(&self) -> Option<String> {
+    fn other_repository(&self) -> Option<Doubt> {
         let sources = application_sources(self.live.owners.first()?).iter();
         let of_git = sources.filter(|source| self.catalog.source_resolver.pulled_chart(source).is_none());
         let mut urls = of_git.map(|source| string(&source["repoURL"]));
         let url = urls.clone().next()?;
         urls.all(|url| self.catalog.source_resolver.is_other_repository(url))
-            .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))
+            .then(|| Doubt::OtherRepository { repository: repository_name(url) })
     }
 
     /// Why the result is unverified if the owner of the live `HelmRelease` has no source here: a `HelmRelease` of the
     /// same name in this repository may belong to another cluster.
-    fn missing_parent(&self) -> Option<String> {
+    fn missing_parent(&self) -> Option<Doubt> {
         let parent = GitOpsOwner::from_object(self.live.owners.get(1)?)?;
-        self.owned_by(&parent).is_empty().then(|| format!("the source of {parent} was not found"))
+        self.owned_by(&parent).is_empty().then(|| Doubt::OwnerSourceNotFound { owner: parent.to_string() })
     }
 
     /// Why the build's values file may not be the only one that the release was installed with.
-    fn values_mismatch(&self, leaf: &Build) -> Option<String> {
+    fn values_mismatch(&self, leaf: &Build) -> Option<Doubt> {
         let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
         let explicit = self.options.values_file.as_ref().filter(|_| helm.helmfile.is_none());
         let file = explicit.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
-        if installed.is_equal_file(file, &ContainerResources::new()) {
+        if installed.has_equalled(file) {
             return None;
         }
 
         let values = installed.values_of(file);
         if let Some(other) = installed.other_layer(&values) {
-            return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
+            return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
         }
         let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
-        (!installed.matches(&values) || is_weak_guess)
-            .then(|| format!("the values of the installed release differ from {file}"))
+        (!installed.matches(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
+    }
+
+    /// Another values file that had the installed values when they were deployed. The facts speak against it only because
+    /// of a change that may still wait for its deploy.
+    fn former_rival(&self, leaf: &Build) -> Option<String> {
+        let installed = self.installed_values().filter(|installed| !installed.is_empty())?;
+        let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
+        let chosen = files.last()?;
+
+        let former = installed.formerly_equal_files();
+        let mut rivals = former.iter().chain([chosen]).map(String::as_str).collect::<Vec<_>>();
+        drop_files_of_other_releases(&mut rivals, self.release_name(), &self.live.release_names);
+        let is_rival = |file: &&str| {
+            file != chosen && self.catalog.may_be_values(file) && !self.snapshot.files.is_default_values(file)
+        };
+        rivals.into_iter().find(is_rival).map(str::to_owned)
     }
 
     /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.
-    fn found_only_by_name(&self, leaf: &Build) -> Option<String> {
+    fn found_only_by_name(&self, leaf: &Build) -> Option<Doubt> {
         let installed = self.installed_values().filter(InstalledValues::is_empty)?;
         let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
         let file = files.last().filter(|file| !installed.is_equal_file(file, self.desired))?;
-        Some(format!("the installed release has none of the values of {file}"))
+        Some(Doubt::FoundOnlyByName { file: file.clone() })
     }
 
     /// Names a base that may have been applied directly, in which case its overlays are other environments.
@@ -294,12 +322,11 @@ impl<'a> Lookup<'a> {
     }
 
     /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
-    fn label_mismatch(&self, selected: &CandidateSource) -> Option<String> {
+    fn label_mismatch(&self, selected: &CandidateSource) -> Option<Doubt> {
         let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
         let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
             .map(|workload| &json::template(workload)["metadata"]["labels"]);
-        (live.is_object() && contradictions(rendered, live) > 0)
-            .then(|| format!("{origin} renders pod labels that the live workload does not have"))
+        (live.is_object() && contradictions(rendered, live) > 0).then_some(Doubt::PodLabelsDiffer { origin })
     }
 
     /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
@@ -416,9 +443,12 @@ impl<'a> Lookup<'a> {
 
         let mut files = self.possible_values_files(installed);
         if self.options.file.is_none() {
-            installed.prefer_equal(&mut files, self.desired, |file, snapshot| {
-                InstalledValues { snapshot, ..installed }.values_of(file)
-            });
+            installed.prefer_equal(
+                &mut files,
+                self.desired,
+                |file| vec![(*file).to_owned()],
+                |file, snapshot| InstalledValues { snapshot, ..installed }.values_of(file),
+            );
         }
         files.into_iter().map(|file| self.helm_build(file)).collect()
     }

@@ -12,6 +12,7 @@ use crate::manifest::inject::InjectedChange;
 use crate::manifest::path::{Segment, Shape};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::select::Lookup;
+use crate::repository::doubt::Doubt;
 use crate::repository::error::{PlacementError, SharedAmounts, SharedBlock};
 use crate::repository::json;
 use crate::repository::operated::{needs_item, translate};
@@ -63,7 +64,7 @@ impl Risks {
         let Some(operated) = &lookup.live.operated else { return Ok(()) };
         let live = &lookup.live.workload;
         if !live["spec"].is_object() {
-            self.unverified.get_or_insert_with(|| format!("{} cannot be read in the cluster", operated.owner));
+            self.doubts.add(Doubt::UnreadableOwner { owner: operated.owner.to_string() });
         }
         if lookup.options.only_reads {
             return Ok(());

@@ -13,6 +13,7 @@ use crate::core::model::suggestion::Hint;
 use crate::manifest::path::Shape;
 use crate::repository::consumers::{Consumer, Consumers, Reach, Usage};
 use crate::repository::discovery::select::Lookup;
+use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath, differences};
@@ -26,7 +27,7 @@ pub(super) struct Risks {
     /// What else changes in the workload's own environment, with all edits so far.
     pub side_effects: BTreeSet<Hint>,
     pub followers: BTreeSet<String>,
-    pub unverified: Option<String>,
+    pub doubts: Doubts,
     pub unknown_consumers: BTreeSet<Consumer>,
     /// The edited files that a script may overwrite.
     pub doubted_files: BTreeSet<String>,
@@ -76,7 +77,7 @@ impl Risks {
             }
             if let Some(script) = script {
                 self.doubted_files.insert(file.clone());
-                self.unverified.get_or_insert_with(|| format!("{script} may overwrite {file}"));
+                self.doubts.add(Doubt::MayBeOverwritten { file: file.clone(), script });
             }
         }
         Ok(())
@@ -113,24 +114,23 @@ impl Risks {
         {
             paths = differences(&in_git, &edited.values).into_iter().collect();
         }
-        paths.retain(|path| {
-            let quantities = |values: &Value| ResourceKey::ALL.map(|key| json::quantity(key, json::get(values, path)));
-            let (left, right) = (quantities(&in_git), quantities(installed.config));
-            // The path need not tell whether it holds CPU or memory, so compare every reading that both have.
-            let mut readings = left.iter().zip(right).filter_map(|(left, right)| left.zip(right)).peekable();
-            if readings.peek().is_none() { left != right } else { readings.any(|(left, right)| left != right) }
-        });
+        paths.retain(|path| differs_at(path, &in_git, installed.config));
         let (unset, replaced) = paths.into_iter().partition::<Vec<_>, _>(|path| json::get(&in_git, path).is_null());
-        let reason = match installed
-            .suppliers(&replaced)
-            .first()
-            .filter(|_| helm.helmfile.is_none() && !lookup.declares(helm))
-        {
-            _ if unset.is_empty() && replaced.is_empty() => return Ok(()),
+        if unset.is_empty() && replaced.is_empty() {
+            return Ok(());
+        }
+
+        let supplier = installed.suppliers(&replaced).first().copied();
+        let supplier = supplier.filter(|_| helm.helmfile.is_none() && !lookup.declares(helm));
+        let is_undeployed = || had_installed_values(verifier, file, &[unset.as_slice(), &replaced].concat());
+        // A take-out only brings back what the deployed branch has, whichever other file has that too.
+        if (supplier.is_none() || lookup.options.take_out.is_some()) && is_undeployed() {
+            return Ok(());
+        }
+        let reason = match supplier {
             Some(other) => format!("the installed release has the resources from {other}"),
             None if lookup.options.names_chart() => {
-                self.unverified
-                    .get_or_insert_with(|| format!("the resources of the installed release differ from {file}"));
+                self.doubts.add(Doubt::ResourcesDiffer { file: file.clone() });
                 return Ok(());
             }
             None => "the installed release has different requests or limits".to_owned(),
@@ -150,10 +150,7 @@ impl Risks {
         let id = verifier.selected.resolved.leaf.helmfile();
         let own = verifier.lookup.catalog.helmfiles.releases.iter().find(|release| id.is_some_and(|id| release.is(id)));
         if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
-            let root = &release.environment.root;
-            self.unverified.get_or_insert_with(|| {
-                format!("kapr cannot read the release's {field} from {root}, so it may have several targets")
-            });
+            self.doubts.add(Doubt::UnknownHelmfileTarget { field, root: release.environment.root.clone() });
         }
         let mut affected = verifier.affected_environments(edits, edited);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
@@ -164,7 +161,7 @@ impl Risks {
                 InUse::Unlikely => true,
             };
             if may_be_unused {
-                self.unverified.get_or_insert_with(|| format!("{label} may change too, if that environment is in use"));
+                self.doubts.add(Doubt::UnusedEnvironmentChanges { environment: label });
                 continue;
             }
             let other = match &unrendered_reason {
@@ -174,8 +171,9 @@ impl Risks {
             if !verifier.lookup.options.allow_shared {
                 return Err(PlacementError::Shared { file, other });
             }
-            self.unverified =
-                self.unverified.take().or(unrendered_reason.map(|_| format!("{label} cannot be rendered")));
+            if unrendered_reason.is_some() {
+                self.doubts.add(Doubt::EnvironmentNotRendered { environment: label });
+            }
             // The name of an environment stands for its copy of this workload.
             let own = &verifier.lookup.workload;
             if workloads.iter().all(|name| *name == format!("{} {}", own.kind.name(), own.name)) {
@@ -220,4 +218,29 @@ impl Risks {
         }
         Ok(())
     }
+}
+
+/// Whether Helm values have another quantity at a path than the installed ones.
+fn differs_at(path: &JsonPath, values: &Value, installed: &Value) -> bool {
+    let quantities = |values: &Value| ResourceKey::ALL.map(|key| json::quantity(key, json::get(values, path)));
+    let (left, right) = (quantities(values), quantities(installed));
+    // The path need not tell whether it holds CPU or memory, so compare every reading that both have.
+    let mut readings = left.iter().zip(right).filter_map(|(left, right)| left.zip(right)).peekable();
+    if readings.peek().is_none() { left != right } else { readings.any(|(left, right)| left != right) }
+}
+
+/// Whether an earlier revision of the file gave the release its installed values at all `paths`. The later ones are a
+/// branch, or wait for a deploy.
+fn had_installed_values(Verifier { lookup, selected, .. }: &Verifier<'_>, file: &str, paths: &[JsonPath]) -> bool {
+    let Some(installed) = lookup.installed_values() else { return false };
+    let mut revisions = installed.deployable_revisions(&[file.to_owned()]);
+    revisions.extend(lookup.options.take_out.as_ref().map(|take_out| take_out.base_files.clone()));
+
+    revisions.iter().any(|edits| {
+        let snapshot = Snapshot { edits, ..lookup.snapshot };
+        let leaf = selected.pipeline.resolve(lookup.catalog, snapshot).map(|resolved| resolved.leaf);
+        let Ok(Build::Helm(helm)) = leaf else { return false };
+        let values = user_values(snapshot, &helm);
+        !paths.iter().any(|path| differs_at(path, &values, installed.config))
+    })
 }

@@ -19,14 +19,13 @@ use crate::manifest::path::Shape;
 use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
-use crate::repository::discovery::select::Lookup;
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, plugin_reason};
 use crate::repository::{CONFIG_FILE, json};
-
-const PRESET_WARNING: &str = "if the container has its resources from a preset, this edit drops the others";
 
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -40,7 +39,9 @@ pub struct Placement {
     pub current: ContainerResources,
     pub changes: Vec<InjectedChange>,
     /// Why the result is not verified by rendering.
-    pub unverified: Option<String>,
+    pub(in crate::repository) doubts: Doubts,
+    /// The chart that was rendered without the Argo CD plugin that deploys it.
+    pub chart_behind_plugin: Option<String>,
     /// Names each input of the source that kapr cannot read, and a choice of source that it cannot prove.
     pub unread: Vec<String>,
     /// All or part of the chart was not rendered.
@@ -80,8 +81,9 @@ pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placeme
     let (selected, desired) = (lookup.select()?, lookup.desired);
     let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
     let output = lookup.render(lookup.snapshot, &leaf);
-    let unverified = output.incomplete_reason.as_deref().or_else(|| selected.resolved.incomplete_reason());
-    let unverified = unverified.or(selected.unverified_reason.as_deref()).map(str::to_owned);
+    let unrendered = output.incomplete_reason.as_deref().into_iter().chain(selected.resolved.incomplete_reason());
+    let unrendered = unrendered.map(|reason| Doubt::NotRendered { reason: reason.to_owned() });
+    let doubts = Doubts::default().with(unrendered).with(selected.doubts.clone());
     // The rendered workload, or the values of a chart that cannot be rendered.
     let object = match (&selected.rendered, &leaf) {
         (None, Build::Helm(helm)) => {
@@ -95,9 +97,7 @@ pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placeme
     let targets = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
     let mut verifier = Verifier { lookup, selected: &selected, targets, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
-    let may_drop_preset = selected.rendered.is_none() && has_unknown_defaults(&lookup, &current);
-    let unverified =
-        unverified.map(|reason| if may_drop_preset { format!("{reason}; {PRESET_WARNING}") } else { reason });
+    let doubts = with_doubts_about_resources(doubts, &lookup, &selected, &current);
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
     let desired = &without_implied_requests(&lookup, &current);
     for ((name, target), original) in desired.iter().zip(current.values()) {
@@ -114,7 +114,7 @@ pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placeme
     let edits = lookup.snapshot.edits.clone();
     // Without a way to tell them apart, each of these Helmfile environments gets the edit.
     let twins = selected.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
-    let mut risks = Risks { unverified, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
+    let mut risks = Risks { doubts, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
     risks.check_operated(&verifier, &changes)?;
     let mut search = Search { verifier: &verifier, consumers, desired, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
@@ -122,6 +122,22 @@ pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placeme
 
     let is_unrendered = matches!(leaf, Build::Helm(_)) && output.incomplete_reason.is_some();
     Ok(Placement { is_unrendered, ..search.into_placement(&leaf, current, changes) }.with_unread_inputs(&lookup, &leaf))
+}
+
+fn with_doubts_about_resources(
+    mut doubts: Doubts,
+    lookup: &Lookup<'_>,
+    selected: &CandidateSource,
+    current: &ContainerResources,
+) -> Doubts {
+    if !doubts.is_empty() && selected.rendered.is_none() && has_unknown_defaults(lookup, current) {
+        doubts.add(Doubt::MayDropPreset);
+    }
+
+    // The source of a take-out has the values of its branch.
+    let is_reproduced = lookup.options.take_out.is_some() || has_live_resources(lookup, current, lookup.desired);
+    let chart = lookup.chart_behind_plugin().filter(|_| !is_reproduced);
+    doubts.with(chart.map(|chart| Doubt::PluginChangesResources { chart }))
 }
 
 /// Whether a container has resources in the cluster, and none in the source.
@@ -145,6 +161,15 @@ fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -
     desired
 }
 
+/// Whether each amount of the source is the live or the desired one.
+fn has_live_resources(lookup: &Lookup<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
+    current.iter().all(|(name, current)| {
+        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
+        let goal = live.overlaid(&desired[name]);
+        ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
+    })
+}
+
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
 /// so that is the only evidence that the plugin leaves resources unchanged.
 fn reject_plugin_mismatch(
@@ -154,12 +179,7 @@ fn reject_plugin_mismatch(
     desired: &ContainerResources,
 ) -> Result<(), PlacementError> {
     let Build::Manifests(manifests) = leaf else { return Ok(()) };
-    let agrees = |(name, current): (&String, &Resources)| {
-        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
-        let goal = live.overlaid(&desired[name]);
-        ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
-    };
-    if !manifests.has_plugin || lookup.options.file.is_some() || current.iter().all(agrees) {
+    if !manifests.has_plugin || lookup.options.file.is_some() || has_live_resources(lookup, current, desired) {
         return Ok(());
     }
     let reason =
@@ -196,7 +216,8 @@ impl Search<'_> {
             current,
             changes,
             unread: Vec::new(),
-            unverified: self.risks.unverified,
+            doubts: self.risks.doubts,
+            chart_behind_plugin: lookup.chart_behind_plugin(),
             is_unrendered: false,
             shared_with: self.risks.shared_with.into_iter().map(Hint::from).chain(self.risks.side_effects).collect(),
             followers: self.risks.followers,

@@ -2,6 +2,7 @@
 
 use super::search::Placement;
 use crate::repository::discovery::select::Lookup;
+use crate::repository::doubt::Doubt;
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
@@ -24,7 +25,7 @@ impl Placement {
             json::container_resources(lookup.live.with_pods(), name).is_none_or(|live| live == *values)
         });
         if let Some(first) = unread.first().filter(|_| !has_live_values && !self.changes.is_empty()) {
-            self.unverified.get_or_insert_with(|| format!("the live resources differ from the source, and {first}"));
+            self.doubts.add(Doubt::UnreadInput { note: first.clone() });
         }
 
         unread.extend(lookalike_note(lookup, leaf));

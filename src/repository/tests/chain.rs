@@ -96,5 +96,5 @@ fn an_environment_that_fails_to_render_stops_no_other() {
         ("argo/prod.yaml", &application("prod", "{path: prod}")),
         ("argo/test.yaml", &application("test", "{path: test}")),
     ]);
-    assert_eq!(tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]).unverified(), None);
 }

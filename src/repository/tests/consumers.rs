@@ -17,7 +17,7 @@ fn assert_refused(file: &str, text: &str, want: &str) {
     let refusal = tree.refusal();
     assert!(refusal.contains(want) && refusal.contains(file), "{refusal}");
     tree.options.allow_shared = tree.advice().shared_with.is_some();
-    assert!(tree.edit(&["k8s/web.yaml"]).unverified.unwrap().contains(file));
+    assert!(tree.edit(&["k8s/web.yaml"]).unverified().unwrap().contains(file));
 }
 
 #[rstest]
@@ -178,7 +178,7 @@ fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] m
     assert!(
         placement.unknown_consumers.iter().any(|consumer| consumer.file == file) && placement.shared_with.is_empty()
     );
-    assert_eq!(placement.unverified.is_some_and(|reason| reason.ends_with(&format!(" of {file}"))), may_deploy);
+    assert_eq!(placement.unverified().is_some_and(|reason| reason.ends_with(&format!(" of {file}"))), may_deploy);
 }
 
 #[rstest]
@@ -203,13 +203,13 @@ fn an_irrelevant_reference_is_ignored(#[case] file: &str, #[case] text: &str) {
 #[test]
 fn a_directory_as_the_first_argument_of_a_script_is_named() {
     let placement = tree("up.sh", "./apply.sh k8s\n").edit(&["k8s/web.yaml"]);
-    assert!(placement.unverified.unwrap().ends_with(" of up.sh"));
+    assert!(placement.unverified().unwrap().ends_with(" of up.sh"));
 }
 
 #[test]
 fn a_minified_program_is_read_in_pieces() {
     let code = (0..20_000).map(|n| format!("v{n}=f({{k{n}:a.b}});")).collect::<Vec<_>>().concat();
-    assert_eq!(tree("app.js", &format!("{code}load('x.yaml')")).edit(&["k8s/web.yaml"]).unverified, None);
+    assert_eq!(tree("app.js", &format!("{code}load('x.yaml')")).edit(&["k8s/web.yaml"]).unverified(), None);
     assert_refused("app.js", &format!("{code}fs.writeFileSync('k8s/web.yaml',t);{code}"), "appears to overwrite");
 }
 
@@ -217,7 +217,7 @@ fn a_minified_program_is_read_in_pieces() {
 fn an_application_set_that_cannot_be_expanded_is_a_consumer() {
     let set = "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {name: web}\nspec:\n  \
         generators: [{pullRequest: {}}]\n  template:\n    spec:\n      source:\n        path: k8s\n";
-    assert!(tree("set.yaml", set).place().unwrap().unverified.unwrap().ends_with("line 9 of set.yaml"));
+    assert!(tree("set.yaml", set).place().unwrap().unverified().unwrap().ends_with("line 9 of set.yaml"));
 }
 
 #[rstest]
@@ -230,7 +230,7 @@ fn the_values_files_of_a_helm_command_are_rendered(#[case] script: &str) {
         helm::installed(&[("team.yaml", &values), ("site-eu.yaml", "site: eu\n"), ("up.sh", script)], &values);
     assert_eq!(tree.refusal(), "line 1 of up.sh appears to deploy team.yaml to another environment");
     tree.put("site-eu.yaml", "site: eu\nresources: {requests: {cpu: 1}}\n");
-    assert_eq!(tree.edit(&["team.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["team.yaml"]).unverified(), None);
 }
 
 #[cfg(unix)]

@@ -108,5 +108,5 @@ fn an_edit_is_verified_only_against_the_live_custom_resource(#[case] is_readable
     let (repository, _, desired) = tree.request();
     let owner = &tree.live.operated.as_ref().unwrap().owner;
     let placement = repository.place(owner, &tree.live, &desired, &tree.options).unwrap();
-    assert_eq!(placement.unverified.is_none(), is_readable);
+    assert_eq!(placement.unverified().is_none(), is_readable);
 }

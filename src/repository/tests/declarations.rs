@@ -114,7 +114,7 @@ pub(super) fn helmfile(files: &[(&str, &str)], config: &str) -> WorkTree {
 fn values_from_outside_git_do_not_stop_the_choice() {
     let mut tree =
         helmfile(&[("prod.yaml", "site: www\n"), ("test.yaml", "site: test\n")], "{site: www, key: a, mail: b}");
-    assert_eq!(tree.edit(&["prod.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["prod.yaml"]).unverified(), None);
 
     tree.options.declaration = Some(Declaration::Environment("test".to_owned()));
     assert!(matches!(tree.place(), Err(PlacementError::OtherEnvironment { .. })));
@@ -132,5 +132,5 @@ fn an_environment_is_declared_once() {
 
     tree.put("prod.yaml", "{}\n");
     tree.options = PlacementOptions::default();
-    assert_eq!(tree.edit(&["prod.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["prod.yaml"]).unverified(), None);
 }

@@ -32,9 +32,9 @@ fn a_chart_in_another_git_repository_is_fetched_unless_offline() {
     let mut tree = WorkTree::new(&[("argo.yaml", &owner), ("prod.yaml", RESOURCES)]).argo("web");
     tree.remotes = vec!["x/shop".to_owned()];
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
-    assert!(tree.place().unwrap().unverified.unwrap().ends_with("and --offline is set"));
+    assert!(tree.place().unwrap().unverified().unwrap().ends_with("and --offline is set"));
     tree.tools.is_offline = false;
     let placement = tree.edit(&["prod.yaml"]);
     assert_eq!(placement.changes[0].describe(), "requests.cpu 100m -> 250m");
-    assert_eq!(placement.unverified, None);
+    assert_eq!(placement.unverified(), None);
 }

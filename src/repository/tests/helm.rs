@@ -115,7 +115,7 @@ fn one_of_several_generated_workloads_is_edited_despite_a_missing_dependency() {
     let placement = tree.edit(&["chart/values-prod.yaml"]);
     let want = json!({"queues": {"mail": {"size": 1, "resources": {"requests": {"cpu": "250m"}}}, "pdf": {"size": 1}}});
     assert_eq!(json_documents(&placement.files["chart/values-prod.yaml"]), [want]);
-    assert_eq!(placement.unverified.unwrap(), "chart db is remote, and --offline is set");
+    assert_eq!(placement.unverified().unwrap(), "chart db is remote, and --offline is set");
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn an_app_of_apps_entry_is_edited() {
         ("root/values.yaml", &values("90m")),
     ]);
     let placement = tree.edit(&["root/values.yaml"]);
-    assert_eq!((placement.files["root/values.yaml"].clone(), placement.unverified), (values("250m"), None));
+    assert_eq!((placement.files["root/values.yaml"].clone(), placement.unverified()), (values("250m"), None));
 }
 
 /// A decoded release Secret with the chart, and `config` as the user-supplied values.
@@ -164,7 +164,7 @@ fn the_release_secret_supplies_the_chart_and_identifies_the_cluster() {
     }
     assert!(tree.refusal().contains("matches several sources"));
     tree.live.release = Some(stored_release(&json!({"host": "prod"})));
-    assert_eq!(tree.edit(&["prod/host.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["prod/host.yaml"]).unverified(), None);
     let cpu = |overlay| {
         tree.render(&format!("kubectl kustomize {overlay}"))[0]["spec"]["values"]["resources"]["requests"]["cpu"]
             .clone()
@@ -182,7 +182,10 @@ fn values_from_a_generated_config_map_are_edited() {
     let mut tree = WorkTree::new(&files).flux("helm", "web");
     tree.live.release = Some(stored_release(&Value::Null));
     let placement = tree.edit(&["size.yaml"]);
-    assert_eq!((placement.files["size.yaml"].clone(), placement.unverified), (RESOURCES.replace("100m", "250m"), None));
+    assert_eq!(
+        (placement.files["size.yaml"].clone(), placement.unverified()),
+        (RESOURCES.replace("100m", "250m"), None)
+    );
 }
 
 #[test]
@@ -218,7 +221,7 @@ async fn a_remote_chart_is_downloaded_unless_offline() {
     tree.tools.is_offline = false;
     let placement = tree.edit(&["web.yaml"]);
     let helm = &json_documents(&placement.files["web.yaml"])[0]["spec"]["source"]["helm"];
-    assert_eq!((&helm["valuesObject"]["resources"]["requests"]["cpu"], placement.unverified), (&json!("250m"), None));
+    assert_eq!((&helm["valuesObject"]["resources"]["requests"]["cpu"], placement.unverified()), (&json!("250m"), None));
 }
 
 const LARGER_RESOURCES: &str = "resources: {requests: {cpu: 150m}}\n";
@@ -309,7 +312,7 @@ fn a_named_file_that_a_later_file_overrides_is_refused() {
     tree.options.values_file = Some("common.yaml".to_owned());
     assert!(tree.refusal().ends_with("the installed release has the resources from prod.yaml"));
     tree.options.values_file = Some("prod.yaml".to_owned());
-    assert!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified.unwrap().contains("also has values from common.yaml"));
+    assert!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified().unwrap().contains("also has values from common.yaml"));
     let rendered = tree.render("helm template web chart -f common.yaml -f prod.yaml");
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "250m");
 }
@@ -402,7 +405,7 @@ fn an_app_of_apps_environment_that_fails_to_render_is_not_ruled_out() {
     let refusal = tree.refusal();
     assert!(refusal.contains("(root/values-prod.yaml) may be its source too, but cannot be rendered"), "{refusal}");
     tree.options.file = Some("root/values-test.yaml".to_owned());
-    assert_eq!(tree.edit(&["root/values-test.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["root/values-test.yaml"]).unverified(), None);
 }
 
 #[rstest]

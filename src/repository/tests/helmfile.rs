@@ -160,7 +160,7 @@ fn a_function_is_a_doubt_if_it_may_set_resources(#[case] lines: &str, #[case] is
     let files = [("prod.gotmpl", &*in_prod(lines)), ("test.gotmpl", "site: test\n")];
     let mut tree = tree("['{{ .Environment.Name }}.gotmpl']", &files, &in_prod("key: a\n"));
     let doubt = (!is_verified).then_some("the template actions in prod.gotmpl were not evaluated");
-    assert_eq!(tree.edit(&["prod.gotmpl"]).unverified.as_deref(), doubt);
+    assert_eq!(tree.edit(&["prod.gotmpl"]).unverified().as_deref(), doubt);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn an_undeclared_default_environment_with_its_own_file_is_kept_unchanged() {
 #[ignore = "needs helm"]
 fn an_undeclared_default_environment_is_shared_if_a_script_deploys_it() {
     let tree = |script| single(ONLY_PROD, "values: [web.yaml]", &[("up.sh", script)]);
-    let reason = tree("helmfile -e prod apply\n").edit(&["web.yaml"]).unverified.unwrap();
+    let reason = tree("helmfile -e prod apply\n").edit(&["web.yaml"]).unverified().unwrap();
     assert!(reason.starts_with("release web in environment default"), "{reason}");
     assert!(tree("helmfile apply\n").refusal().contains("would also change release web in environment default"));
 }
@@ -202,7 +202,7 @@ fn an_undeclared_default_environment_is_shared_if_a_script_deploys_it() {
 #[ignore = "needs helm"]
 fn a_default_environment_that_lacks_its_file_is_not_deployed() {
     let fields = "values: [web.yaml, '{{ .Environment.Name }}.yaml']";
-    assert_eq!(single(ONLY_PROD, fields, &[("prod.yaml", "# Production\n")]).edit(&["web.yaml"]).unverified, None);
+    assert_eq!(single(ONLY_PROD, fields, &[("prod.yaml", "# Production\n")]).edit(&["web.yaml"]).unverified(), None);
 }
 
 #[rstest]
@@ -239,7 +239,7 @@ fn a_release_with_an_unknown_target_is_not_verified(
     #[case] want: Option<&str>,
 ) {
     let mut tree = single(header, &format!("values: [web.yaml]\n  {field}"), &[("up.sh", script)]);
-    let reason = tree.edit(&["web.yaml"]).unverified;
+    let reason = tree.edit(&["web.yaml"]).unverified();
     assert_eq!(reason.is_some(), want.is_some(), "{reason:?}");
     assert!(reason.unwrap_or_default().contains(want.unwrap_or_default()));
 }
@@ -280,7 +280,7 @@ fn a_release_of_the_same_name_in_another_namespace_is_another_environment() {
 #[test]
 #[ignore = "needs helm"]
 fn a_release_of_the_same_name_with_other_values_is_named() {
-    let reason = single("", "values: [web.yaml, {site: test}]", &[]).edit(&["web.yaml"]).unverified.unwrap();
+    let reason = single("", "values: [web.yaml, {site: test}]", &[]).edit(&["web.yaml"]).unverified().unwrap();
     assert!(reason.contains("may be another environment"), "{reason}");
 }
 

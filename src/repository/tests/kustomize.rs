@@ -102,7 +102,7 @@ fn a_patch_in_the_flux_kustomization_wins() {
     let placement =
         overlay("").with(&[("clusters/prod.yaml", &owner)]).flux("kustomize", "apps").edit(&["clusters/prod.yaml"]);
     assert_eq!(
-        (placement.files["clusters/prod.yaml"].clone(), placement.unverified),
+        (placement.files["clusters/prod.yaml"].clone(), placement.unverified()),
         (owner.replace("200m", "250m"), None)
     );
 }
@@ -154,7 +154,7 @@ fn a_linked_kustomization_is_another_environment(#[case] link: &str, #[case] tar
 fn a_kustomize_error_is_not_quoted() {
     let kustomization = "resources: [web.yaml]\nsecretGenerator:\n- {name: db, literals: ['password:hunter2']}\n";
     let tree = WorkTree::new(&[("kustomization.yaml", kustomization), ("web.yaml", WEB)]);
-    let reason = tree.place().unwrap().unverified.unwrap();
+    let reason = tree.place().unwrap().unverified().unwrap();
     assert!(reason.contains("Secret generator") && !reason.contains("hunter2"), "{reason}");
 }
 
@@ -184,7 +184,7 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] fields: String) {
     let refusal = tree.refusal();
     assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
     tree.options.file = Some("test".to_owned());
-    assert_eq!(tree.place().unwrap().unverified, None);
+    assert_eq!(tree.place().unwrap().unverified(), None);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn an_overlay_behind_a_plugin_gets_its_own_patch() {
     let owner = application("web", "{path: prod, plugin: {name: secrets}}");
     let mut tree = overlay("").with(&[("argo.yaml", &owner)]).argo("web");
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
-    assert_eq!(tree.edit(NEW_PATCH_FILES).unverified.as_deref(), Some("prod is rendered by an Argo CD plugin"));
+    assert_eq!(tree.edit(NEW_PATCH_FILES).unverified().as_deref(), Some("prod is rendered by an Argo CD plugin"));
     let rendered = render_prod(&tree);
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][1]["resources"]["requests"]["cpu"], "250m");
 }

@@ -131,7 +131,7 @@ fn a_declared_release_of_120_workloads_takes_a_few_renders() {
     repository.render_ahead(&requests, &tree.options, || ());
     for Request { workload, live, desired } in &requests {
         let placement = repository.place(workload, live, desired, &tree.options).unwrap();
-        assert_eq!(placement.unverified, None);
+        assert_eq!(placement.unverified(), None);
         assert_eq!(placement.files.keys().collect::<Vec<_>>(), [PROD]);
         tree.put(PROD, &placement.files[PROD]);
         repository.apply(placement.files);

@@ -8,6 +8,7 @@ mod confinement;
 mod consumers;
 mod custom_resources;
 mod declarations;
+mod deployed;
 mod downloads;
 mod followers;
 mod helm;
@@ -140,7 +141,9 @@ impl WorkTree {
     }
 
     fn request(&self) -> (Repository, WorkloadRef, ContainerResources) {
-        let files = Files::read(self.directory.path(), self.names.clone());
+        let mut files = Files::read(self.directory.path(), self.names.clone());
+        let has_history = self.directory.path().join(".git").exists();
+        files.revisions = revisions::Revisions::new(self.directory.path(), has_history.then(|| "HEAD".to_owned()));
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.workload_name.into() };
@@ -200,7 +203,7 @@ impl WorkTree {
         let list = workload["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
         list.iter_mut().find(|container| container["name"] == "app").unwrap()["resources"]["requests"]["cpu"] =
             json!("250m");
-        assert_eq!(self.edit(files).unverified, None);
+        assert_eq!(self.edit(files).unverified(), None);
         assert_eq!((ours(self), render_others(self)), (want, unchanged));
     }
 }

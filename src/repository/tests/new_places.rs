@@ -19,7 +19,7 @@ impl WorkTree {
         let (repository, workload, _) = self.request();
         let placement =
             repository.place(&workload, &self.live, &containers(&[("app", values)]), &self.options).unwrap();
-        assert_eq!(placement.unverified, None);
+        assert_eq!(placement.unverified(), None);
         placement.files.iter().for_each(|(file, text)| self.put(file, text));
         placement
     }
@@ -107,7 +107,7 @@ fn with_applications(source: &str) -> WorkTree {
 fn a_new_entry_can_be_extended_and_taken_out(#[case] mut tree: WorkTree, #[case] files: &[&str]) {
     let base_files = files.iter().map(|file| ((*file).to_owned(), tree.text(file))).collect::<Edits>();
     let first = tree.edit(files);
-    assert_eq!(first.unverified, None);
+    assert_eq!(first.unverified(), None);
 
     let last = files[files.len() - 1];
     assert_eq!(tree.set("requests.memory=64Mi").files.keys().collect::<Vec<_>>(), [last]);
@@ -164,7 +164,8 @@ fn the_last_values_file_is_created_unless_git_ignores_it(#[case] ignored: &str, 
 
     for (tree, file) in [(release, "env/new.yaml"), (environment, "prod.yaml")] {
         let result = tree.in_git().with(&[(".gitignore", ignored)]).place();
-        let written = result.as_ref().ok().map(|placement| (placement.files.get(file), placement.unverified.is_none()));
+        let written =
+            result.as_ref().ok().map(|placement| (placement.files.get(file), placement.unverified().is_none()));
         assert_eq!(written, is_created.then_some((Some(&RESOURCES.replace("100m", "250m")), true)), "{result:?}");
     }
 }
@@ -178,5 +179,5 @@ fn a_patch_that_a_promotion_may_overwrite_is_passed_over() {
         ("argo.yaml", &application("prod", "{path: web/prod}")),
         ("promote.sh", "cp web/$1/web.yaml web/$2/web.yaml\n"),
     ]);
-    assert_eq!(tree.edit(&["web/prod/kustomization.yaml", "web/prod/web-resources.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["web/prod/kustomization.yaml", "web/prod/web-resources.yaml"]).unverified(), None);
 }

@@ -83,10 +83,10 @@ fn a_parked_copy_is_neither_another_source_nor_another_environment() {
     let copy = application("prod", "{path: prod}");
     let placement =
         stages("", &[("older/web.yaml", &copy)]).edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
-    assert!(placement.unverified.unwrap().contains("older/web.yaml"));
+    assert!(placement.unverified().unwrap().contains("older/web.yaml"));
     let mut clusters = stages("", &[("clusters/eu/web.yaml", &copy), ("clusters/us/web.yaml", &copy)]);
     clusters.options.file = Some(clusters.choices().remove(0));
-    assert_eq!(clusters.edit(&["clusters/eu/web.yaml"]).unverified, None);
+    assert_eq!(clusters.edit(&["clusters/eu/web.yaml"]).unverified(), None);
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn tree(script: &str) -> WorkTree {
 fn other_scripts_are_only_noted(#[case] script: &str) {
     let placement = tree(script).edit(&[FILE]);
     assert_eq!(placement.mentioned_in().collect::<Vec<_>>(), ["ci.sh"]);
-    assert_eq!(placement.unverified, None);
+    assert_eq!(placement.unverified(), None);
 }
 
 #[rstest]
@@ -32,7 +32,7 @@ fn other_scripts_are_only_noted(#[case] script: &str) {
 #[case::placeholder_in_a_message("echo \"usage: ci.sh <stage> apps\"\n")]
 #[case::other_name("NAME=\"\"; FORCE=0\n./tool > \"apps/prod/$NAME-project.yaml\"\n")]
 fn a_redirection_never_writes_a_whole_directory(#[case] script: &str) {
-    assert_eq!(tree(script).edit(&[FILE]).unverified, None);
+    assert_eq!(tree(script).edit(&[FILE]).unverified(), None);
 }
 
 #[rstest]
@@ -48,7 +48,7 @@ fn a_write_through_a_variable_makes_the_edit_not_verified(#[case] script: &str) 
     let mut tree = tree(script);
     assert!(matches!(tree.place(), Err(PlacementError::Unverified { .. })), "{:?}", tree.place());
     tree.options.strict = false;
-    assert!(tree.edit(&[FILE]).unverified.unwrap().contains("ci.sh"));
+    assert!(tree.edit(&[FILE]).unverified().unwrap().contains("ci.sh"));
 }
 
 #[rstest]

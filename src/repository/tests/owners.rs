@@ -19,7 +19,7 @@ fn multi_source(sources: &str) -> WorkTree {
 #[case::chart_repository_of_the_same_name("[{repoURL: x/shop, chart: db}, {repoURL: x/fork, path: app}]", true)]
 fn an_edit_is_verified_only_if_a_source_is_this_repository(#[case] sources: &str, #[case] is_foreign: bool) {
     let reason = "Argo CD syncs from fork, which is not a remote of this work tree";
-    assert_eq!(multi_source(sources).edit(&["app/web.yaml"]).unverified.as_deref(), is_foreign.then_some(reason));
+    assert_eq!(multi_source(sources).edit(&["app/web.yaml"]).unverified().as_deref(), is_foreign.then_some(reason));
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn literal_values_in_an_app_of_apps_template_are_edited(#[case] field: &str) {
     ]);
     let placement = tree.edit(&["root/templates/web.yaml"]);
     assert_eq!(placement.files["root/templates/web.yaml"], owner.replace("100m", "250m"));
-    assert_eq!(placement.unverified, None);
+    assert_eq!(placement.unverified(), None);
 }
 
 #[rstest]

@@ -67,7 +67,7 @@ async fn the_key_is_found_in_a_downloaded_chart(#[case] chart: &str, #[case] def
     let placement = installation(&server, "$own/prod.yaml").edit(&["prod.yaml"]);
     let values = json_documents(&placement.files["prod.yaml"]).remove(0);
     assert_eq!(*json::get(&values, &segments(want)), json!({"resources": {"requests": {"cpu": "250m"}}}));
-    assert_eq!(placement.unverified, None);
+    assert_eq!(placement.unverified(), None);
     assert_eq!(requests(&server, ARCHIVE).await, 1, "two renderers share the download");
 }
 
@@ -108,7 +108,7 @@ async fn a_chart_sees_the_api_versions_of_the_cluster() {
 
     tree.tools.capabilities =
         Capabilities { kube_version: None, api_versions: ["a.io/v1/Monitor".into()].into() }.into();
-    assert_eq!(tree.edit(&["prod.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["prod.yaml"]).unverified(), None);
 }
 
 /// A schema that limits the length of the CPU request.
@@ -181,7 +181,7 @@ async fn the_render_picks_one_of_several_charts() {
     let server = serve(archive(&[("web/templates/web.yaml", &template(BLOCK))])).await;
     let mut tree = two_charts(&server);
     tree.tools.is_offline = false;
-    assert_eq!(tree.edit(&["web.yaml"]).unverified, None);
+    assert_eq!(tree.edit(&["web.yaml"]).unverified(), None);
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ fn release_with_dependency(server: &MockServer, container: &str) -> WorkTree {
 #[ignore = "needs helm"]
 async fn the_dependency_of_a_release_counts_only_if_it_renders_what_is_installed() {
     let server = serve(archive(&[("web/templates/web.yaml", &template(BLOCK))])).await;
-    assert_eq!(release_with_dependency(&server, "name: app").edit(&["prod.yaml"]).unverified, None);
+    assert_eq!(release_with_dependency(&server, "name: app").edit(&["prod.yaml"]).unverified(), None);
 
     let refusal = release_with_dependency(&server, "name: other").refusal();
     assert!(refusal.contains("does not render the installed Deployment web"), "{refusal}");

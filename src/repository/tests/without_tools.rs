@@ -22,7 +22,7 @@ fn a_plain_manifest_is_found_by_kind_name_and_namespace() {
     let stream = format!("{decoy}---\n{shop}");
     let placement = tree(&[("a.yaml", &stream), ("b.yaml", &other), ("c.txt", WEB), ("d.yaml", WEB)]).edit(&["a.yaml"]);
     assert_eq!(placement.files["a.yaml"], format!("{decoy}---\n{}", shop.replace("100m", "250m")));
-    assert_eq!((placement.changes[0].describe().as_str(), placement.unverified), ("requests.cpu 100m -> 250m", None));
+    assert_eq!((placement.changes[0].describe().as_str(), placement.unverified()), ("requests.cpu 100m -> 250m", None));
     assert_eq!(
         tree(&[("b.yaml", &other)]).refusal(),
         "no tracked file produces deployment/web in namespace shop: b.yaml renders without it"
@@ -147,7 +147,7 @@ fn without_kubectl_an_overlay_is_patched_but_not_verified() {
     assert_eq!(tree.refusal(), "deployment/web cannot be verified: kubectl is not installed");
     tree.options.strict = false;
     let placement = tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
-    assert_eq!(placement.unverified.as_deref(), Some("kubectl is not installed"));
+    assert_eq!(placement.unverified().as_deref(), Some("kubectl is not installed"));
     let operation = "- op: add\n  path: /spec/template/spec/containers/1/resources/requests/cpu\n  value: 250m\n";
     assert!(placement.files["prod/web-resources.yaml"].ends_with(operation), "{placement:?}");
 }
@@ -165,7 +165,7 @@ fn without_kubectl_a_json_patch_is_refused() {
 fn a_hanging_renderer_times_out() {
     let mut tree = tree(&BASE).fake_kubectl("#!/bin/sh\nexec tail -f /dev/null\n");
     tree.tools.timeout = std::time::Duration::from_millis(20);
-    assert_eq!(tree.place().unwrap().unverified.unwrap(), "kubectl kustomize timed out or was interrupted");
+    assert_eq!(tree.place().unwrap().unverified().unwrap(), "kubectl kustomize timed out or was interrupted");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn without_the_chart_only_a_block_that_matches_the_live_container_is_edited() {
     };
     let placement = tree(&[("web.yaml", &release("100m"))]).flux("helm", "web").edit(&["web.yaml"]);
     assert_eq!(placement.files["web.yaml"], release("250m"));
-    assert!(placement.unverified.is_some());
+    assert!(placement.unverified().is_some());
     let unknown = || tree(&[("web.yaml", &release("1"))]).flux("helm", "web");
     assert!(unknown().refusal().starts_with("cannot find the values key for container \"app\""));
     assert!(unknown().values("web.yaml", "resources").refusal().starts_with("no key in resources of"));
@@ -251,7 +251,7 @@ fn a_saved_entry_belongs_to_one_cluster() {
 #[test]
 fn an_entry_without_a_cluster_still_loads() {
     let config = "charts:\n- namespace: shop\n  workload: deployment/web\n  valuesFile: values.yaml\n  valuesPaths:\n    app: resources\n";
-    assert!(tree(&[("values.yaml", RESOURCES), (CONFIG_FILE, config)]).edit(&["values.yaml"]).unverified.is_some());
+    assert!(tree(&[("values.yaml", RESOURCES), (CONFIG_FILE, config)]).edit(&["values.yaml"]).unverified().is_some());
 }
 
 #[test]
@@ -353,7 +353,7 @@ fn an_environment_that_cannot_be_rendered_is_reported_with_the_reason() {
 #[case::generator("resources: [web.yaml]\nconfigMapGenerator: [{name: a, files: ['a=https://example.invalid/a']}]\n")]
 fn offline_skips_a_kustomization_with_a_remote_file(#[case] kustomization: &str) {
     let placement = tree(&[("kustomization.yaml", kustomization), ("web.yaml", WEB)]).edit(&["web.yaml"]);
-    assert!(placement.unverified.unwrap().ends_with("and --offline is set"));
+    assert!(placement.unverified().unwrap().ends_with("and --offline is set"));
 }
 
 /// A directory that an Argo CD plugin renders, and a live workload with the resources of `WEB`.
@@ -368,7 +368,7 @@ fn with_plugin(files: &[(&str, &str)]) -> WorkTree {
 fn a_manifest_behind_a_plugin_is_edited_but_not_verified() {
     let placement = with_plugin(&[("app/web.yaml", WEB)]).edit(&["app/web.yaml"]);
     assert_eq!(placement.files["app/web.yaml"], WEB.replace("100m", "250m"));
-    assert_eq!(placement.unverified.as_deref(), Some("app is rendered by an Argo CD plugin"));
+    assert_eq!(placement.unverified().as_deref(), Some("app is rendered by an Argo CD plugin"));
 }
 
 #[rstest]

@@ -8,6 +8,7 @@ use crate::repository::discovery::declaration_check::Finding;
 use crate::repository::discovery::facts::{Mismatch, Remaining, prefer, rule_out};
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::{PlacementError, list};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::render::build::Build;
@@ -48,8 +49,7 @@ impl<'a> Lookup<'a> {
         let shares_values =
             |release: &&Release| helm.files.last().map_or(release.chart == helm.chart, |file| release.reads(file));
         if let Some(release) = self.helmfile_releases().into_iter().find(shares_values) {
-            let reason = format!("{} does not match the cluster, so it may be another environment", release.label());
-            selected.unverified_reason.get_or_insert(reason);
+            selected.doubts.add(Doubt::OtherHelmfileEnvironment { release: release.label() });
         }
         selected
     }
@@ -131,7 +131,12 @@ impl<'a> Lookup<'a> {
 
         let workload = self.workload.clone();
         let remaining = keep_possible(&mut candidates);
-        installed.prefer_equal(&mut candidates, self.desired, |one, snapshot| one.release.values(snapshot).merged);
+        installed.prefer_equal(
+            &mut candidates,
+            self.desired,
+            |one| Vec::from_iter(one.release.inputs()),
+            |one, snapshot| one.release.values(snapshot).merged,
+        );
         if let Some((file, rival)) = self.options.named_file().zip(rival_of(&candidates, &all)) {
             return Err(PlacementError::NotRead { workload, file: file.to_owned(), origin: rival.release.label() });
         }
@@ -139,7 +144,11 @@ impl<'a> Lookup<'a> {
         let first = candidates[0].release;
         let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
         if has_drifted && !self.options.names_source() {
-            return Err(PlacementError::Unconfirmed { workload, origin: first.label(), reason: drift_reason(first) });
+            return Err(PlacementError::Unconfirmed {
+                workload,
+                origin: first.label(),
+                reason: drift(first).to_string(),
+            });
         }
 
         let mut twins = candidates.iter().map(|candidate| self.pipeline(candidate.release)).collect::<Vec<_>>();
@@ -150,7 +159,8 @@ impl<'a> Lookup<'a> {
             return Err(PlacementError::Ambiguous { workload, origins, files });
         }
         let selected = self.select_among(vec![twins.remove(0)])?;
-        Ok(CandidateSource { unverified_reason: has_drifted.then(|| drift_reason(first)), twins, ..selected })
+        let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
+        Ok(CandidateSource { doubts, twins, ..selected })
     }
 
     /// A file that `release` reads, and that the same release does not read in any other environment.
@@ -233,10 +243,10 @@ fn rival_of<'c, 'a>(chosen: &[Candidate<'a>], all: &'c [Candidate<'a>]) -> Optio
     all.iter().find(|other| other.is_known && chosen.iter().all(|one| other.mismatch.rules_out(&one.mismatch)))
 }
 
-fn drift_reason(release: &Release) -> String {
+fn drift(release: &Release) -> Doubt {
     let files = release.values_files().map(str::to_owned).collect::<Vec<_>>();
     let files = if files.is_empty() { release.label() } else { list(&files) };
-    format!("the values of the installed release differ from {files}")
+    Doubt::ValuesDiffer { files }
 }
 
 /// Whether a name with unknown parts can be `actual`.
