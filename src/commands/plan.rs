@@ -67,8 +67,8 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     clusters.sessions[0].warn(&warnings);
     if is_markdown {
         let options = Options::rollout(&args, &targets, &coverage);
-        let preview = Box::pin(plan_each(targets, &clusters, options)).await?;
-        let summary = print_markdown(preview, &clusters, &coverage, &warnings, &prices)?;
+        let preview = Box::pin(plan_each(targets, &clusters, options)).await?.unless_failed()?;
+        let summary = print_markdown(&preview, &clusters, &coverage, &warnings, &prices)?;
         return Ok(summary.exit(exit_code, coverage.has_unread_values));
     }
     if report_unchanged_branch(&args, &targets, &clusters, &coverage)? {
@@ -93,7 +93,7 @@ async fn branch_warning(
 }
 
 fn print_markdown(
-    preview: Preview<'_>,
+    preview: &Preview<'_>,
     clusters: &Clusters,
     coverage: &Coverage,
     warnings: &[Hint],
@@ -105,25 +105,20 @@ fn print_markdown(
     problems.extend(preview.stop_verdict.as_ref().map(Hint::from));
     let warnings = [warnings, &preview.warnings()].concat();
 
-    let is_several = preview.plans.len() > 1;
-    let mut reports = Vec::new();
-    for Planned { session, spec, report, .. } in preview.plans {
-        match report {
-            Ok(report) => reports.push((session, spec, report)),
-            Err(Unplanned { error, is_missing: true }) if is_several => {
+    let mut plans = Vec::new();
+    for Planned { session, spec, report, item } in &preview.plans {
+        let report = match report {
+            Ok(report) => report,
+            Err(Unplanned { error, .. }) => {
                 problems.push(error.message());
                 summary.is_refused = true;
+                continue;
             }
-            Err(unplanned) => return Err(unplanned.error),
-        }
-    }
-
-    let mut plans = Vec::new();
-    for (session, spec, report) in &reports {
+        };
         summary.is_refused |= !report.errors(spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         let context = if clusters.sessions.len() > 1 { session.connection.context.as_deref() } else { None };
-        plans.push(PlannedRun { context, spec, report });
+        plans.push(PlannedRun { context, spec, report, start: item.member.start });
     }
     let flags = shared_flags(&clusters.sessions);
     let text = markdown(&coverage.reviews, &plans, &problems, &warnings, prices.prices().as_ref(), &flags);

@@ -344,13 +344,8 @@ fn pages(
         [no_capacity, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned = plan::PlanView {
-        context: Some(payload),
-        spec: &spec,
-        preflight: &report,
-        company: plan::Company::NONE,
-        flags: &ConnectionFlags::default(),
-    };
+    let (flags, company) = (&ConnectionFlags::default(), plan::Company::NONE);
+    let planned = plan::PlanView { context: Some(payload), spec: &spec, preflight: &report, company, flags };
     let listed = [Ok(record.clone()), Err(payload.to_owned())].map(|record| list::StatusRow {
         context: Some(payload.to_owned()),
         workload: reference.clone(),

@@ -33,7 +33,7 @@ pub struct NodeCapacityCache {
     capacities: Arc<TtlCache<CacheKey, NodeCapacity>>,
     node_list: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
     /// Only for a snapshot, which lists the pods of each node once.
-    pod_lists: Option<Arc<TtlCache<PodListKey, Option<Arc<[PartialPod]>>>>>,
+    pod_lists: Option<Arc<TtlCache<PodListKey, PodList>>>,
     /// Enabled only for fleets.
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
@@ -41,6 +41,9 @@ pub struct NodeCapacityCache {
 /// The node name, the level of detail and, for [`NodeDetail::Preemption`], the namespace. That level includes PDBs,
 /// which differ by namespace if the user cannot list them cluster-wide.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
+
+/// `None` if the list has failed.
+type PodList = Option<Arc<[PartialPod]>>;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct PodListKey {
@@ -83,7 +86,7 @@ impl NodeCapacityCache {
         let reads = futures::stream::iter(names).map(|name| {
             let from_informer = informer_capacities.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
-            let from_api = self.read_node(client, namespace, name, &pdbs, detail);
+            let from_api = Box::pin(self.read_node(client, namespace, name, &pdbs, detail));
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
             let clone_if_cacheable = move |capacity: &NodeCapacity| {
                 (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
@@ -141,7 +144,7 @@ impl NodeCapacityCache {
         Some(NodeCapacity { pods: node_pods, has_all_pods, disruptions_allowed, ..node })
     }
 
-    async fn pods_on(&self, client: &Client, node: &Arc<str>, namespace: Option<&str>) -> Option<Arc<[PartialPod]>> {
+    async fn pods_on(&self, client: &Client, node: &Arc<str>, namespace: Option<&str>) -> PodList {
         let api =
             namespace.map_or_else(|| PodsApi::all_namespaces(client), |namespace| PodsApi::new(client, namespace));
         let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));

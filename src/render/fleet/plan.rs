@@ -23,7 +23,8 @@ const MAX_PROMPT_ROWS: usize = 40;
 /// The most refusals, and the most warnings, that are listed.
 const MAX_NOTES: usize = 20;
 
-pub(crate) const KEEP_GOING_ADVICE: &str = "to roll out the others, name only them, or add --keep-going";
+pub(crate) const KEEP_GOING_ADVICE: &str =
+    "to roll out the others, name only them, or add --keep-going, which also goes on after a failure";
 
 pub(crate) struct PlanTable<'a> {
     pub items: &'a [FleetItem],

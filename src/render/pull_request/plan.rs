@@ -20,6 +20,7 @@ use crate::core::record::run::policy::Pause;
 use crate::core::record::standing::lowered;
 use crate::core::record::stored_text::commits::explanation_in;
 use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::core::rollout::fleet::starts::Start;
 use crate::core::status::report::{Prices, RequestsChange};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
@@ -34,6 +35,7 @@ pub(crate) struct PlannedRun<'a> {
     pub context: Option<&'a str>,
     pub spec: &'a RunSpec,
     pub report: &'a PreflightReport,
+    pub start: Start,
 }
 
 /// A shorter history cannot show that a nightly peak recurs.
@@ -222,8 +224,10 @@ impl Text {
 
     /// A refused run counts for nothing.
     fn add_to_total(&mut self, namespace: &str, mut requests: RequestsChange, plan: Option<&PlannedRun<'_>>) {
-        if let Some(PlannedRun { spec, report, .. }) = plan {
-            if !report.errors(spec).is_empty() {
+        if let Some(PlannedRun { spec, report, start, .. }) = plan {
+            // The total of a branch is that of its merge, whichever flags its rollout will have.
+            let is_held_back = *start == Start::HeldBack && spec.branch.is_none();
+            if is_held_back || (*start != Start::AwaitsRoom && !report.errors(spec).is_empty()) {
                 return;
             }
             let added = report.pods_added_by_hpa();
@@ -340,11 +344,17 @@ impl Text {
         }
     }
 
-    fn add_findings(&mut self, name: &str, PlannedRun { spec, report, .. }: &PlannedRun<'_>) {
+    fn add_findings(&mut self, name: &str, PlannedRun { spec, report, start, .. }: &PlannedRun<'_>) {
         // The decision has the gate's own refusal.
         let errors =
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
-        self.refusals.add(name, errors.map(|error| self.flags.message(&error)));
+        let errors = errors.map(|error| self.flags.message(&error));
+        match start {
+            Start::NothingToDo => self.notes.add(name, errors),
+            // The warnings of the whole plan have the reason.
+            Start::AwaitsRoom => {}
+            Start::Starts | Start::LeftOut | Start::StopsAll | Start::HeldBack => self.refusals.add(name, errors),
+        }
         self.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
         if report.usage_history.iter().all(|history| history.span < MIN_HISTORY)
             && !lowered(spec.recommendation.containers(), [&report.workload.template]).is_empty()

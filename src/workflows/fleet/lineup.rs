@@ -35,7 +35,7 @@ pub(super) async fn decide(workloads: &mut [Surveyed<'_>], options: Options<'_>)
 }
 
 fn apply_starts(workloads: &mut [Surveyed<'_>], mode: RunMode) {
-    let candidates = workloads.iter().map(Surveyed::candidate).collect::<Vec<_>>();
+    let candidates = workloads.iter().map(|surveyed| surveyed.candidate(workloads)).collect::<Vec<_>>();
     let starts = choose_starts(mode, &candidates);
 
     for (surveyed, start) in workloads.iter_mut().zip(starts) {

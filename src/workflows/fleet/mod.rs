@@ -118,9 +118,12 @@ fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
     let is_silent = |first: &Surveyed<'_>| {
         options.yes && matches!(first.target.session.mode().progress, Progress::Json | Progress::Quiet)
     };
-    if !options.has_plan || workloads.first().is_none_or(is_silent) {
+    let Some(first) = workloads.first().filter(|_| options.has_plan) else { return };
+    if is_silent(first) {
+        first.target.session.warn(&preview::shared_shortages(workloads.iter().map(|surveyed| &surveyed.member)));
         return;
     }
+
     let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
     let (min_duration, flags) = (planned_duration(workloads, options), &workloads[0].target.session.connection_flags);
     let plan = PlanTable {

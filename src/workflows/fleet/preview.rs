@@ -96,6 +96,17 @@ fn planned(surveyed: Surveyed<'_>) -> Option<Planned<'_>> {
 }
 
 impl Preview<'_> {
+    /// Fails if a workload could not be planned, unless it is one of several, and does not exist.
+    pub(crate) fn unless_failed(mut self) -> CommandResult<Self> {
+        let is_several = self.plans.len() > 1;
+        let has_failed =
+            |plan: &Planned<'_>| plan.report.as_ref().is_err_and(|unplanned| !(unplanned.is_missing && is_several));
+        match self.plans.iter().position(has_failed).map(|index| self.plans.swap_remove(index).report) {
+            Some(Err(unplanned)) => Err(unplanned.error),
+            _ => Ok(self),
+        }
+    }
+
     /// The shortages that workloads share, and the starts that a workload's own plan does not explain.
     pub(crate) fn warnings(&self) -> Vec<Hint> {
         let mut warnings = shared_shortages(self.plans.iter().map(|plan| &plan.item.member));
@@ -109,7 +120,7 @@ impl Preview<'_> {
     }
 }
 
-fn shared_shortages<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<Hint> {
+pub(super) fn shared_shortages<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<Hint> {
     let messages = members.flat_map(|member| &member.shared_shortages).collect::<BTreeSet<_>>();
     messages.into_iter().map(Hint::from).collect()
 }

@@ -9,7 +9,8 @@ use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::capacity::shared::{Demand, Room, shared_shortages, unread_nodes};
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
 use crate::core::record::run::policy::Pause;
-use crate::core::rollout::fleet::mode::{AfterFailure, RunMode};
+use crate::core::rollout::fleet::Parallel;
+use crate::core::rollout::fleet::mode::{AfterFailure, Order, RunMode};
 use crate::render::term::text::plural;
 
 /// The most nodes that are read in addition to those that the preflights have read.
@@ -23,6 +24,9 @@ const PREVIEW_PATIENCE: Duration = Duration::from_secs(30);
 pub(super) async fn add_shared_shortages(workloads: &mut [Surveyed<'_>], mode: RunMode, is_preview: bool) {
     let patience = if is_preview { PREVIEW_PATIENCE } else { ROLLOUT_PATIENCE };
     let mut remaining = workloads.iter_mut().filter(|surveyed| surveyed.is_pending()).collect::<Vec<_>>();
+    if mode.order == Order::ByRisk {
+        remaining.sort_by(|left, right| left.member.sort_key().cmp(&right.member.sort_key()));
+    }
     let is_multi_context = remaining.windows(2).any(|pair| pair[0].member.context != pair[1].member.context);
 
     while let Some(session) = remaining.first().map(|first| first.target.session) {
@@ -51,12 +55,12 @@ async fn add_in_cluster(workloads: &mut [&mut Surveyed<'_>], mode: RunMode, pati
 
     let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
     let labels = workloads.iter().map(|surveyed| surveyed.member.workload.label(has_namespaces)).collect::<Vec<_>>();
-    for shortage in shared_shortages(&demands, &room) {
+    for shortage in shared_shortages(&demands, &room, mode.parallel == Parallel::Count(1)) {
         let message = format!("{prefix}{}", shortage.message(&labels));
         for index in &shortage.competitors {
             workloads[*index].member.shared_shortages.push(message.clone());
         }
-        for index in &shortage.fit_alone {
+        for index in &shortage.displaced {
             workloads[*index].member.contested_nodes.extend(shortage.node().map(Box::from));
         }
     }

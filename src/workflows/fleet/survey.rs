@@ -81,15 +81,21 @@ impl<'a> Surveyed<'a> {
         }
     }
 
-    pub(super) fn candidate(&self) -> Candidate<'_> {
+    pub(super) fn candidate(&self, all: &[Self]) -> Candidate<'_> {
         let prospect = match &self.error {
             None if self.is_pending() => Prospect::HasWork { frees_room: self.frees_room },
             None => Prospect::NothingToDo,
-            Some(error) if error.is_lack_of_room() => Prospect::LacksRoom,
+            Some(error) if error.is_lack_of_room() && self.may_fit_quotas(all) => Prospect::LacksRoom,
             Some(error) if error.is_denial() || error.needs_new_pods() => Prospect::ValuesRefused,
             Some(_) => Prospect::Refused,
         };
         Candidate { context: self.member.context.as_deref(), namespace: &self.member.workload.namespace, prospect }
+    }
+
+    fn may_fit_quotas(&self, all: &[Self]) -> bool {
+        let others =
+            all.iter().filter(|other| other.is_pending() && std::ptr::eq(other.target.session, self.target.session));
+        self.demand.may_fit_quotas(&self.room, &others.map(|other| &other.demand).collect::<Vec<_>>())
     }
 
     pub(super) fn lacks_room(&self) -> bool {

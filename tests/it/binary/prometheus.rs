@@ -19,9 +19,9 @@ async fn check_reports_the_error_that_refuses_a_rollout() {
     let checked = workdir.run(&["check", "-n", "shop", &url]);
     assert!(checked.code == Some(0) && checked.stdout.contains(&message), "{checked:?}");
     let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--yes", &url];
-    workdir
-        .run(&[&rollout[..], &["--analyze=memory-headroom"]].concat())
-        .assert_error(7, &[&message, "nothing was changed"]);
+    let refused = workdir.run(&[&rollout[..], &["--analyze=memory-headroom"]].concat());
+    assert_eq!(refused.code, Some(7), "{refused:?}");
+    assert!(refused.stderr.contains(&format!("error: {message}")), "{refused:?}");
     cluster.assert_untouched();
 }
 
@@ -60,7 +60,8 @@ async fn a_dry_run_reports_an_invalid_address(#[case] flags: &str, #[case] messa
         let line = format!("{command} deploy/web -n shop --set=app=requests.cpu=150m {flags}");
         workdir.run(&line.split(' ').collect::<Vec<_>>())
     };
-    run("rollout --yes").assert_error(7, &[message]);
+    let refused = run("rollout --yes");
+    assert!(refused.code == Some(7) && refused.stderr.contains(message), "{refused:?}");
     for (command, code) in [("plan --exit-code", 7), ("rollout --dry-run=client", 0), ("rollout --dry-run=server", 0)] {
         let output = run(command);
         let unwrapped = output.stdout.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -97,6 +97,15 @@ impl Demand {
         Self(amounts)
     }
 
+    /// Whether each quota would have room after all decreases of the `others`.
+    pub(crate) fn may_fit_quotas(&self, room: &Room, others: &[&Self]) -> bool {
+        let mut of_quotas = self.0.iter().filter(|(pool, _)| matches!(pool.place, Place::Quota { .. }));
+        of_quotas.all(|(pool, amount)| {
+            let freed = others.iter().filter_map(|other| other.0.get(pool)).filter(|other| **other < 0).sum::<i128>();
+            room.0.get(pool).is_none_or(|left| amount + freed <= i128::from(*left))
+        })
+    }
+
     /// For a workload whose decreases may come after the increases of others, or never.
     #[must_use]
     pub(crate) fn without_decreases(mut self) -> Self {
@@ -114,8 +123,8 @@ pub(crate) struct SharedShortage {
     /// What is unused, including what earlier decreases have freed by then.
     left: u64,
     pub competitors: Vec<usize>,
-    /// The workloads whose increase would fit without the others.
-    pub fit_alone: Vec<usize>,
+    /// The workloads whose increase may fail to fit only because of the others' increases.
+    pub displaced: Vec<usize>,
 }
 
 impl SharedShortage {
@@ -169,13 +178,28 @@ pub(crate) fn unread_nodes(demands: &[Demand], room: &Room) -> BTreeSet<Arc<str>
     names.collect()
 }
 
-/// `demands` are in the order in which the workloads start.
-pub(crate) fn shared_shortages(demands: &[Demand], room: &Room) -> Vec<SharedShortage> {
+/// `demands` are in the order in which the workloads start. `is_serial` says that each ends before the next one starts.
+pub(crate) fn shared_shortages(demands: &[Demand], room: &Room, is_serial: bool) -> Vec<SharedShortage> {
     let pools = shared_pools(demands).into_iter();
-    pools.filter_map(|(pool, claims)| shortage(pool, &claims, *room.0.get(pool)?)).collect()
+    pools.filter_map(|(pool, claims)| shortage(pool, &claims, *room.0.get(pool)?, is_serial)).collect()
 }
 
-fn shortage(pool: &Pool, claims: &[Claim], unused: u64) -> Option<SharedShortage> {
+fn displaced(claims: &[Claim], unused: u64, is_serial: bool) -> Vec<usize> {
+    let mut displaced = Vec::new();
+    let mut without_others = i128::from(unused);
+    let mut in_turn = without_others;
+    for claim in claims {
+        in_turn -= claim.amount;
+        if claim.amount < 0 {
+            without_others -= claim.amount;
+        } else if claim.amount <= without_others && (in_turn < 0 || !is_serial) {
+            displaced.push(claim.workload);
+        }
+    }
+    displaced
+}
+
+fn shortage(pool: &Pool, claims: &[Claim], unused: u64, is_serial: bool) -> Option<SharedShortage> {
     let totals = claims.iter().scan(0, |total, claim| {
         *total += claim.amount;
         Some(*total)
@@ -189,13 +213,12 @@ fn shortage(pool: &Pool, claims: &[Claim], unused: u64) -> Option<SharedShortage
 
     let needed = increases.iter().map(|claim| claim.amount).sum::<i128>();
     let freed = needed - taken;
-    let fit_alone = claims.iter().filter(|claim| (1..=i128::from(unused)).contains(&claim.amount));
     Some(SharedShortage {
         pool: pool.clone(),
         needed: u64::try_from(needed).ok()?,
         left: u64::try_from(i128::from(unused) + freed).ok()?,
         competitors: increases.iter().map(|claim| claim.workload).collect(),
-        fit_alone: fit_alone.map(|claim| claim.workload).collect(),
+        displaced: displaced(claims, unused, is_serial),
     })
 }
 
@@ -223,7 +246,7 @@ mod tests {
 
     fn messages(demands: &[Demand], room: &Room) -> String {
         let labels = ["a", "b", "c", "d"].map(str::to_owned);
-        shared_shortages(demands, room).iter().map(|shortage| shortage.message(&labels)).collect()
+        shared_shortages(demands, room, true).iter().map(|shortage| shortage.message(&labels)).collect()
     }
 
     #[rstest]
@@ -241,13 +264,29 @@ mod tests {
     #[test]
     fn an_uncertain_decrease_is_no_room() {
         let demands = [-400, 600, 600].map(|change| demand(change, &[]).without_decreases());
-        assert_eq!(shared_shortages(&demands, &node_with_1000m_left())[0].competitors, [1, 2]);
+        assert_eq!(shared_shortages(&demands, &node_with_1000m_left(), false)[0].competitors, [1, 2]);
     }
 
-    #[test]
-    fn a_workload_that_is_too_large_by_itself_does_not_fit_alone() {
-        let demands = [600, 1100].map(|change| demand(change, &[]));
-        assert_eq!(shared_shortages(&demands, &node_with_1000m_left())[0].fit_alone, [0]);
+    #[rstest]
+    #[case::only_the_last_in_turn(&[450, 450, 450], true, &[2])]
+    #[case::any_at_the_same_time(&[450, 450, 450], false, &[0, 1, 2])]
+    #[case::too_large_by_itself(&[600, 1100], false, &[0])]
+    #[case::after_a_decrease(&[-500, 1100, 1100], true, &[2])]
+    fn only_the_increases_of_others_displace(#[case] changes: &[i64], #[case] is_serial: bool, #[case] want: &[usize]) {
+        let demands = changes.iter().map(|change| demand(*change, &[])).collect::<Vec<_>>();
+        assert_eq!(shared_shortages(&demands, &node_with_1000m_left(), is_serial)[0].displaced, want);
+    }
+
+    #[rstest]
+    #[case(-99, false)]
+    #[case(-100, true)]
+    fn only_a_sufficient_decrease_makes_room_in_a_quota(#[case] change: i64, #[case] want: bool) {
+        let hard = parse_resources("requests.cpu=3");
+        let quotas = [QuotaUsage { name: "team".into(), hard, used: parse_resources("requests.cpu=2500m") }];
+        let mut room = Room::default();
+        room.add_quotas("shop", &quotas);
+
+        assert_eq!(demand(600, &quotas).may_fit_quotas(&room, &[&demand(change, &quotas)]), want);
     }
 
     #[test]

@@ -246,7 +246,11 @@ impl fmt::Display for Cause {
             }
             Self::DeferredTooLong { pod, message, waited, is_contested } => {
                 let message = shorten_capacity_error(message);
-                let others = if *is_contested { "; other workloads of the command have taken the room" } else { "" };
+                let others = if *is_contested {
+                    "; other workloads of the command have taken the room, so make room and try again"
+                } else {
+                    ""
+                };
                 write!(f, "pod {pod}: still Deferred after {}: {message}{others}", format_wait(waited))
             }
             Self::NotReplaced { pod, message, waited } => {
