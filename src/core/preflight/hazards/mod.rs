@@ -1,6 +1,6 @@
 //! What makes a decrease dangerous, whichever command makes it.
 //!
-//! [`hazards`] takes a [`Write`] and today's [`Facts`], and does not know the command. [`Hazard::response`] is the table
+//! `hazards` takes a `Write` and today's `Facts`, and does not know the command. `Hazard::response` is the table
 //! that says what each path does about a hazard.
 //!
 //! For example, a memory limit goes from 900Mi to 400Mi, and `-Xmx` has grown from 200m to 600m since a run had that
