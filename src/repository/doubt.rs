@@ -97,6 +97,11 @@ pub(crate) enum Doubt {
     EnvironmentNotRendered {
         environment: String,
     },
+    /// Another installed release would change, if the edit reaches it.
+    MayReadFile {
+        release: String,
+        file: String,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,6 +131,7 @@ impl Doubt {
             | Self::MayBeOverwritten { .. }
             | Self::UnknownConsumers(_)
             | Self::UnusedEnvironmentChanges { .. }
+            | Self::MayReadFile { .. }
             | Self::EnvironmentNotRendered { .. } => true,
             Self::PluginChangesResources { .. }
             | Self::UnreadableValuesSetResources
@@ -211,6 +217,9 @@ impl fmt::Display for Doubt {
                 write!(f, "{environment} may change too, if that environment is in use")
             }
             Self::EnvironmentNotRendered { environment } => write!(f, "{environment} cannot be rendered"),
+            Self::MayReadFile { release, file } => {
+                write!(f, "{release} changes too, if it takes its resources from {file}")
+            }
         }
     }
 }
@@ -317,6 +326,7 @@ mod tests {
     #[case(Doubt::UnknownConsumers(Vec::new()), NEVER)]
     #[case(Doubt::UnusedEnvironmentChanges { environment: x() }, NEVER)]
     #[case(Doubt::EnvironmentNotRendered { environment: x() }, NEVER)]
+    #[case(Doubt::MayReadFile { release: x(), file: x() }, NEVER)]
     #[case(Doubt::PluginChangesResources { path: x() }, UNLESS_NAMED)]
     #[case(Doubt::UnreadableValuesSetResources, UNLESS_NAMED)]
     #[case(Doubt::CloserToBase { base: x() }, UNLESS_NAMED)]

@@ -58,6 +58,8 @@ pub(crate) enum InUse {
     IfDefaultIsDeployed(String),
     /// A parked copy of this workload's own declaration, or an entry that may be for an earlier cluster.
     Unlikely,
+    /// A Helm release that may not read the file, or that may override the edit.
+    IfInstalledWithFile,
 }
 
 impl Verifier<'_> {

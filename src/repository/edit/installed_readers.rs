@@ -1,47 +1,90 @@
-//! The other installed Helm releases that read an edited values file. Helm does not record a release's files, so a
-//! release counts if it has all values of the file or of a recent revision, and nothing gives it other files.
+//! The other installed Helm releases that read an edited values file. For example, the charts `web` and `worker` are both
+//! installed with `production.yaml`, and both read `resources`.
 //!
-//! For example, the charts `web` and `worker` are both installed with `production.yaml`, and both read `resources`.
+//! Helm records neither a release's files nor their order, so only its values can tell. Unless something gives it other
+//! files, they mean this:
+//!
+//! | the release has | an edit that changes it is |
+//! |---|---|
+//! | all values of the file, or of a recent revision | refused |
+//! | the same, but its own amounts for the edited keys, which may come from a later file | not verified |
+//! | the same and more, but the file is named after our release, which has another chart | not verified |
+//! | all keys of the file, and other values for a few, as after `--set` | not verified |
+
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use super::changes::Changes;
-use super::environments::Affected;
+use super::environments::{Affected, InUse};
 use super::verify::Verifier;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::helmfile::fits;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::json::{self, merge_maps, string};
-use crate::repository::live::ReleaseValues;
+use crate::repository::json::{self, JsonPath, merge_maps, string};
+use crate::repository::live::{OtherRelease, ReleaseValues};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+
+/// What a release may have got from a file.
+struct Reading {
+    /// The values of the file, in the revision that the release has.
+    given: Value,
+    /// The keys of those for which the release has another value.
+    overridden: Vec<JsonPath>,
+}
 
 impl Lookup<'_> {
     pub(crate) fn may_read(&self, release: &ReleaseValues, file: &str) -> bool {
-        let is_own = release.name == self.release_name() && release.namespace == self.release_namespace();
-        if is_own || release.has_owner {
-            return false;
-        }
-
-        let checkout = Snapshot { edits: &Edits::new(), ..self.snapshot };
-        let values = values_of(checkout, file);
-        let has_values = contains(&release.values, &values) || self.awaits_upgrade(release, file, &values);
-        has_values && !self.has_other_files(release, file, &values)
+        self.reading(release, file).is_some()
     }
 
-    /// Whether the release has an earlier revision of the file. A file often starts as a copy of another environment's.
-    fn awaits_upgrade(&self, release: &ReleaseValues, file: &str, values: &Value) -> bool {
-        let shares_a_key = json::leaves(values).keys().any(|path| !json::get(&release.values, path).is_null());
-        let others = self.catalog.files.texts().map(|(other, _)| other).filter(|other| *other != file);
-        let mut named_after = others.filter(|other| release.names(other));
+    fn reading(&self, release: &ReleaseValues, file: &str) -> Option<Reading> {
+        let is_own = release.name == self.release_name() && release.namespace == self.release_namespace();
+        if is_own || release.has_owner {
+            return None;
+        }
 
-        shares_a_key
-            && self.recent_values(file).iter().any(|earlier| contains(&release.values, earlier))
-            && !named_after.any(|other| {
-                let is_values_file = self.catalog.may_be_values(other) && !self.catalog.files.is_default_values(other);
-                let keys = json::leaves(&values_of(self.snapshot, other)).into_keys().collect::<Vec<_>>();
-                is_values_file && keys.iter().any(|path| !json::get(&release.values, path).is_null())
-            })
+        let values = values_of(Snapshot { edits: &Edits::new(), ..self.snapshot }, file);
+        let reading = if contains(&release.values, &values) {
+            Reading { given: values.clone(), overridden: Vec::new() }
+        } else if let Some(given) = self.earlier_revision(release, file, &values) {
+            Reading { given, overridden: Vec::new() }
+        } else {
+            Reading { overridden: self.overridden_keys(release, file, &values)?, given: values.clone() }
+        };
+        (!self.has_other_files(release, file, &values)).then_some(reading)
+    }
+
+    /// The one that a release has which awaits its upgrade. A file often starts as a copy of another environment's.
+    fn earlier_revision(&self, release: &ReleaseValues, file: &str, values: &Value) -> Option<Value> {
+        if !release.has_a_key_of(values) {
+            return None;
+        }
+
+        let earlier = self.recent_values(file).iter().find(|earlier| contains(&release.values, earlier)).cloned()?;
+        let mut named_after = self.other_values_files(file).filter(|other| release.names(other));
+        (!named_after.any(|other| release.has_a_key_of(&values_of(self.snapshot, other)))).then_some(earlier)
+    }
+
+    /// `None` unless the release has all keys of the file and at least half of its values, and no other file fits those
+    /// keys better.
+    fn overridden_keys(&self, release: &ReleaseValues, file: &str, values: &Value) -> Option<Vec<JsonPath>> {
+        let keys = expected_keys(&release.values, values);
+        let overridden = release.differing_keys(&keys, values);
+        let has_all_keys = keys.iter().all(|path| !json::get(&release.values, path).is_null());
+        if overridden.is_empty() || !has_all_keys || overridden.len() * 2 > keys.len() {
+            return None;
+        }
+
+        let mut others = self.other_values_files(file).map(|other| values_of(self.snapshot, other));
+        let has_closer_file = others.any(|other| release.differing_keys(&keys, &other).len() < overridden.len());
+        (!has_closer_file).then_some(overridden)
+    }
+
+    fn other_values_files(&self, file: &str) -> impl Iterator<Item = &str> {
+        let others = self.catalog.files.texts().map(|(other, _)| other).filter(move |other| *other != file);
+        others.filter(|other| self.catalog.may_be_values(other) && !self.catalog.files.is_default_values(other))
     }
 
     fn has_other_files(&self, release: &ReleaseValues, file: &str, values: &Value) -> bool {
@@ -72,9 +115,17 @@ impl Lookup<'_> {
 impl ReleaseValues {
     /// Whether a file is named after the release or its namespace.
     fn names(&self, file: &str) -> bool {
-        let parts = file.split(['/', '.', '_']);
-        let mut names = parts.map(|part| part.trim_start_matches("values-").trim_end_matches("-values"));
-        names.any(|name| name == self.name || name == self.namespace)
+        is_named_after(file, &self.name) || is_named_after(file, &self.namespace)
+    }
+
+    fn has_a_key_of(&self, values: &Value) -> bool {
+        json::leaves(values).keys().any(|path| !json::get(&self.values, path).is_null())
+    }
+
+    fn differing_keys(&self, keys: &[JsonPath], values: &Value) -> Vec<JsonPath> {
+        let differing =
+            keys.iter().filter(|path| !json::is_same(json::get(values, path), json::get(&self.values, path)));
+        differing.cloned().collect()
     }
 
     fn equals(&self, values: &Value) -> bool {
@@ -86,28 +137,56 @@ impl ReleaseValues {
 impl Verifier<'_> {
     /// Those that an edit of `file` changes or may change.
     pub(super) fn affected_installed(&self, file: &str, new_tree: Snapshot<'_>) -> Vec<Affected> {
-        let readers = self.lookup.live.other_releases.iter().filter(|other| self.lookup.may_read(&other.values, file));
+        let releases = self.lookup.live.other_releases.iter();
+        releases.filter_map(|other| self.affected_release(other, file, new_tree)).collect()
+    }
 
-        let mut affected = Vec::new();
-        for other in readers {
-            let comparison = self.release_differs(&other.values, &other.release, &changed_values(new_tree, file));
-            if comparison != Ok(false) {
-                let label = format!("Helm release {}/{}", other.values.namespace, other.values.name);
-                affected.push(Affected { unrendered_reason: comparison.err(), ..Affected::certainly(file, label) });
-            }
+    fn affected_release(&self, other: &OtherRelease, file: &str, new_tree: Snapshot<'_>) -> Option<Affected> {
+        let installed = &other.values;
+        let Reading { given, overridden } = self.lookup.reading(installed, file)?;
+        // The services of other repositories often have values of the same shape.
+        if overridden.len() > 1 && self.local_chart(&other.release).is_none() {
+            return None;
         }
-        affected
+
+        let new = values_of(new_tree, file);
+        let mut changed = json::differences(&values_of(Snapshot { edits: &Edits::new(), ..new_tree }, file), &new);
+        changed.retain(|path| !overridden.contains(path));
+        let comparison = self.release_differs(installed, &other.release, &values_at(&new, &changed));
+        if changed.is_empty() || comparison == Ok(false) {
+            return None;
+        }
+
+        let has_own_amounts = changed
+            .iter()
+            .all(|path| json::get(&given, path).is_null() && !json::get(&installed.values, path).is_null());
+        let may_be_chance = !installed.equals(&given) && self.is_named_only_after_us(other, file);
+        let is_likely = overridden.is_empty() && !has_own_amounts && !may_be_chance;
+        let label = format!("Helm release {}/{}", installed.namespace, installed.name);
+        Some(Affected {
+            unrendered_reason: comparison.err(),
+            usage: if is_likely { InUse::Yes } else { InUse::IfInstalledWithFile },
+            ..Affected::certainly(file, label)
+        })
+    }
+
+    fn is_named_only_after_us(&self, other: &OtherRelease, file: &str) -> bool {
+        let has_our_chart = self.lookup.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release));
+        is_named_after(file, self.lookup.release_name()) && !is_named_after(file, &other.values.name) && !has_our_chart
+    }
+
+    fn local_chart(&self, release: &Value) -> Option<String> {
+        match self.lookup.catalog.charts(|chart| chart["name"] == chart_name(release))[..] {
+            [directory] => Some(directory.to_owned()),
+            _ => None,
+        }
     }
 
     /// The error is why it cannot be rendered.
     fn release_differs(&self, installed: &ReleaseValues, release: &Value, changed: &Value) -> Result<bool, String> {
         let Lookup { catalog, snapshot, .. } = self.lookup;
         // The release's own copy of its chart lacks the subcharts.
-        let name = string(&release["chart"]["metadata"]["name"]);
-        let chart = match catalog.charts(|chart| chart["name"] == name)[..] {
-            [directory] => ChartSource::Local(directory.to_owned()),
-            _ => ChartSource::Unknown,
-        };
+        let chart = self.local_chart(release).map_or(ChartSource::Unknown, ChartSource::Local);
 
         let before = HelmBuild {
             chart,
@@ -134,22 +213,32 @@ fn values_of(snapshot: Snapshot<'_>, file: &str) -> Value {
     values
 }
 
-/// A request or limit may have been added since the release was last upgraded.
-fn contains(installed: &Value, values: &Value) -> bool {
-    let mut leaves = json::leaves(values);
-    leaves.retain(|path, _| json::resource_key(path).is_none() || !json::get(installed, path).is_null());
-    !leaves.is_empty() && leaves.iter().all(|(path, value)| json::is_same(value, json::get(installed, path)))
+fn chart_name(release: &Value) -> &str {
+    string(&release["chart"]["metadata"]["name"])
 }
 
-/// What the edits set in a file. Helm replaces a list as a whole.
-fn changed_values(new_tree: Snapshot<'_>, file: &str) -> Value {
-    let old = values_of(Snapshot { edits: &Edits::new(), ..new_tree }, file);
-    let new = values_of(new_tree, file);
+fn is_named_after(file: &str, name: &str) -> bool {
+    let mut parts = file.split(['/', '.', '_']);
+    parts.any(|part| part.trim_start_matches("values-").trim_end_matches("-values") == name)
+}
 
-    let mut changed = json!({});
-    for path in json::differences(&old, &new) {
+/// The keys of a file that a release must have. A request or limit may have been added since its last upgrade.
+fn expected_keys(installed: &Value, values: &Value) -> Vec<JsonPath> {
+    let keys = json::leaves(values).into_keys();
+    keys.filter(|path| json::resource_key(path).is_none() || !json::get(installed, path).is_null()).collect()
+}
+
+fn contains(installed: &Value, values: &Value) -> bool {
+    let keys = expected_keys(installed, values);
+    !keys.is_empty() && keys.iter().all(|path| json::is_same(json::get(values, path), json::get(installed, path)))
+}
+
+/// Helm replaces a list as a whole.
+fn values_at(values: &Value, paths: &BTreeSet<JsonPath>) -> Value {
+    let mut part = json!({});
+    for path in paths {
         let keys = path.iter().take_while(|segment| matches!(segment, Segment::Key(_))).count();
-        json::set(&mut changed, &path[..keys], json::get(&new, &path[..keys]).clone());
+        json::set(&mut part, &path[..keys], json::get(values, &path[..keys]).clone());
     }
-    changed
+    part
 }

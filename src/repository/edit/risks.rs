@@ -113,15 +113,19 @@ impl Risks {
         let mut affected = verifier.affected_environments(edits, edited);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
         for Affected { file, label, unrendered_reason, usage, workloads } in affected {
-            let may_be_unused = match &usage {
-                InUse::Yes => false,
-                InUse::IfDefaultIsDeployed(root) => !consumers.deploys_default_environment(root),
-                InUse::Unlikely => true,
+            let doubt = match &usage {
+                InUse::Yes => None,
+                InUse::IfDefaultIsDeployed(root) if consumers.deploys_default_environment(root) => None,
+                InUse::IfDefaultIsDeployed(_) | InUse::Unlikely => {
+                    Some(Doubt::UnusedEnvironmentChanges { environment: label.clone() })
+                }
+                InUse::IfInstalledWithFile => Some(Doubt::MayReadFile { release: label.clone(), file: file.clone() }),
             };
-            if may_be_unused {
-                self.doubts.add(Doubt::UnusedEnvironmentChanges { environment: label });
+            if let Some(doubt) = doubt {
+                self.doubts.add(doubt);
                 continue;
             }
+
             let other = match &unrendered_reason {
                 Some(reason) => format!("an input of {label}, which cannot be rendered: {reason}"),
                 None => label.clone(),

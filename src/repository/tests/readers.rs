@@ -50,6 +50,48 @@ fn a_release_that_waits_for_its_upgrade_keeps_its_values(#[case] newer: &str) {
     assert!(tree.refusal().contains("Helm release shop/worker"), "{}", tree.refusal());
 }
 
+const TWO_KEYS: &str = "domain: example.com\nlog: info\n";
+const OVERRIDDEN: &str = "domain: example.com\nlog: debug\n";
+
+/// Our release is installed with `file` alone.
+fn sharing(file: &str, text: &str, of_worker: &str) -> WorkTree {
+    let mut tree = beside_worker(&[("prod.yaml", ""), (file, text)], of_worker);
+    tree.live.release = installed(&[(file, text)], text).live.release;
+    tree.options.values_file = Some(file.to_owned());
+    tree
+}
+
+#[rstest]
+#[case::an_overridden_value("prod.yaml", TWO_KEYS, OVERRIDDEN)]
+#[case::amounts_of_its_own("prod.yaml", SHARED, "domain: example.com\nresources: {requests: {cpu: 800m}}\n")]
+#[case::a_file_with_our_name("web.yaml", SHARED, "domain: example.com\nqueue: mail\n")]
+#[ignore = "needs helm"]
+fn a_release_that_may_read_the_file_leaves_the_edit_unverified(
+    #[case] file: &str,
+    #[case] text: &str,
+    #[case] of_worker: &str,
+) {
+    let reason = sharing(file, text, of_worker).place().unwrap().unverified();
+    assert_eq!(reason, Some(format!("Helm release shop/worker changes too, if it takes its resources from {file}")));
+}
+
+#[rstest]
+#[case::a_closer_file(TWO_KEYS, "domain: example.com\nlog: debug\nqueue: mail\n", OVERRIDDEN)]
+#[case::the_edited_key_is_overridden(
+    "domain: example.com\nresources: {requests: {cpu: 100m}}\n",
+    "domain: example.com\nresources: {requests: {cpu: 800m}}\n",
+    ""
+)]
+#[ignore = "needs helm"]
+fn a_similar_release_that_the_edit_does_not_reach_is_no_doubt(
+    #[case] text: &str,
+    #[case] of_worker: &str,
+    #[case] staging: &str,
+) {
+    let tree = sharing("prod.yaml", text, of_worker).with(&[("staging.yaml", staging)]);
+    assert_eq!(tree.place().unwrap().unverified(), None);
+}
+
 #[rstest]
 #[case::of_the_parent("all: &all {resources: BLOCK}\nweb:\n  <<: *all\n")]
 #[case::of_the_block("all: &all BLOCK\nweb:\n  resources:\n    <<: *all\n")]
