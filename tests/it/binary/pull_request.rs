@@ -185,3 +185,13 @@ async fn a_clone_that_has_not_fetched_the_merge_gets_the_commands_that_undo_it()
 
     assert_has(&team.kapr(ROLLBACK, 0), &["git fetch origin", "commit -n shop --revert"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revert_that_cannot_list_the_cron_jobs_is_partial() {
+    let team = with_branch().await;
+    let revert = "commit -n shop --revert HEAD --dry-run";
+    team.kapr(revert, 0);
+
+    team.cluster.sandbox.deny(vec![DenyRule::new("list", "batch", "cronjobs", "")]);
+    assert_has(&team.kapr(revert, 8), &["not checked: the CronJobs"]);
+}

@@ -6,6 +6,7 @@ use super::BranchReader;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cluster::resources::workloads;
+use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::review::revert::MergedValues;
 use crate::error::CommandResult;
@@ -13,7 +14,7 @@ use crate::repository::committed::Delivery;
 use crate::repository::error::PlacementError;
 use crate::repository::git_revert::CommitRange;
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::selection;
+use crate::workflows::selection::{self, Listed, list_in_scope};
 
 #[derive(Default)]
 pub(crate) struct MergedChanges {
@@ -22,7 +23,7 @@ pub(crate) struct MergedChanges {
     pub unreadable: BTreeMap<WorkloadRef, PlacementError>,
     /// The files in which the merge has changed CPU or memory, and that no selected workload reads.
     pub other_files: BTreeSet<String>,
-    /// A namespace could not be read.
+    /// A namespace or its `CronJob`s could not be read.
     pub is_partial: bool,
 }
 
@@ -43,17 +44,25 @@ impl BranchReader {
         now: &str,
     ) -> CommandResult<MergedChanges> {
         let mut listed = selection::workloads(selection, session).await?;
+        let mut is_partial = listed.unread.report(session);
         if selection.names().is_empty() {
-            let namespace = (!selection.all_namespaces).then_some(session.connection.namespace.as_str());
-            let cron_jobs = workloads::list(&session.connection.read, WorkloadKind::CronJob, namespace, "").await;
-            listed.items.extend(cron_jobs.unwrap_or_default());
+            match cron_jobs(session, selection).await {
+                Ok(cron_jobs) => {
+                    is_partial |= cron_jobs.unread.report(session);
+                    listed.items.extend(cron_jobs.items);
+                }
+                Err(error) => {
+                    session.warn(&[hint!["not checked: the CronJobs: ", error.message()]]);
+                    is_partial = true;
+                }
+            }
         }
         read_sources_ahead(session, &listed.items).await;
 
         let changed = self.git.changed_files(&range.before, &range.after).await?;
         let mut changes = MergedChanges {
             other_files: self.git.changed_resource_files(&range.before, &range.after).await?,
-            is_partial: listed.unread.report(session),
+            is_partial,
             ..MergedChanges::default()
         };
         for workload in listed.items {
@@ -105,4 +114,12 @@ impl BranchReader {
         let delivery = self.with_commit(now, move |committed| committed.delivery(&query, &current, &edited)).await?;
         Ok(Ok(Some(MergedChange { values, files, delivery })))
     }
+}
+
+async fn cron_jobs(session: &Session, selection: &SelectionArgs) -> CommandResult<Listed<WorkloadRef>> {
+    let labels = selection.selector.as_deref().unwrap_or_default();
+    list_in_scope(session, selection.all_namespaces, async |namespace: Option<&str>| {
+        Ok(workloads::list(&session.connection.read, WorkloadKind::CronJob, namespace, labels).await?)
+    })
+    .await
 }
