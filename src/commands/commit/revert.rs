@@ -15,7 +15,6 @@ use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
-use crate::core::review::proposal::Proposal;
 use crate::core::review::revert::{Health, Revert};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::Review;
@@ -97,20 +96,11 @@ impl Chooser<'_> {
         // If the merge has added all of them, the other values are the goal.
         let others = change.values.now.settings().filter(|one| !revert.rejected.has(one));
         let goal: ContainerResources = if revert.restored.is_empty() { others.collect() } else { revert.restored };
-        let proposal = Proposal {
-            commit: String::new(),
-            workload: present.reference.clone(),
-            values: ContainerResources::new(),
-            replaced: ContainerResources::new(),
-            uid: live.uid.clone(),
-            from: String::new(),
-            file: self.planner.options().file.clone(),
-        };
         let mut evidence = evidence(present, &present.standing, None);
         evidence.validated.clear();
         evidence.review = Some(Review {
             reverts: Some(reverted.range.to_string()),
-            trailers: proposal.trailers(),
+            trailers: self.trailers_without_values(live),
             ..Review::default()
         });
 

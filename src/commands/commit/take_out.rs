@@ -58,6 +58,20 @@ impl Rejected {
 }
 
 impl Chooser<'_> {
+    /// Those of a commit that proposes nothing, and only takes values out or back.
+    pub(super) fn trailers_without_values(&self, live: &WorkloadView) -> String {
+        let proposal = Proposal {
+            commit: String::new(),
+            workload: live.reference.clone(),
+            values: ContainerResources::new(),
+            replaced: ContainerResources::new(),
+            uid: live.uid.clone(),
+            from: String::new(),
+            file: self.planner.options().file.clone(),
+        };
+        proposal.trailers()
+    }
+
     /// Like [`Self::choose`], and also takes rejected values out of a review branch.
     pub(super) async fn choose_on_branch(&self, present: &WorkloadState) -> CommandResult<Choice> {
         let is_only_task = self.args.selection.from.is_some();
@@ -82,19 +96,10 @@ impl Chooser<'_> {
         let values = rejected.goal(&standing.values(), live);
         let planner = self.take_out(present, &rejected).await;
 
-        let proposal = Proposal {
-            commit: String::new(),
-            workload: present.reference.clone(),
-            values: ContainerResources::new(),
-            replaced: ContainerResources::new(),
-            uid: live.uid.clone(),
-            from: String::new(),
-            file: self.planner.options().file.clone(),
-        };
         let mut evidence = evidence(present, &standing, standing.restored.as_ref());
         evidence.review = Some(commit_message::Review {
             taken_out: rejected.reasons,
-            trailers: proposal.trailers(),
+            trailers: self.trailers_without_values(live),
             ..commit_message::Review::default()
         });
         let chooser = Chooser { planner: &planner, ..*self };
