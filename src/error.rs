@@ -424,6 +424,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::SchemaMismatch { .. } => "set the values by hand, and check them with `helm template`",
             PlacementError::ReplacesPods { .. } => "to keep the pods, set that in the chart's values so that it stays",
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
+            PlacementError::Unremovable { .. } => "remove those keys by hand, and commit that",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
             PlacementError::InTemplate(_) => {
                 "set the values by hand, or move them to a values file without template actions"

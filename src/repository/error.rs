@@ -71,6 +71,8 @@ pub enum PlacementError {
     SchemaMismatch { origin: String },
     #[error("{workload} cannot be verified: {reason}")]
     Unverified { workload: WorkloadRef, reason: String },
+    #[error("kapr cannot remove {values} from the source of {workload}")]
+    Unremovable { workload: WorkloadRef, values: String },
     #[error(transparent)]
     Uneditable(Box<Diagnostic>),
     /// The file is valid, but is a template that cannot take the edit.

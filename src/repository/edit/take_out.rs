@@ -69,8 +69,7 @@ pub(crate) fn then_place(
     let stays = |one: &Setting| has_no_replacement(one) && last.as_ref().is_none_or(|last| last.values.has(one));
     let stuck: ContainerResources = take_out.rejected.settings().filter(stays).collect();
     if !stuck.is_empty() {
-        let reason = format!("kapr cannot remove a key from its manifest; remove {} by hand", format_values(&stuck));
-        return Err(PlacementError::Unverified { workload: lookup.workload.clone(), reason });
+        return Err(PlacementError::Unremovable { workload: lookup.workload.clone(), values: format_values(&stuck) });
     }
     let Some((first, last)) = first.zip(last) else { return place(lookup) };
     // The default of a chart that is not rendered must not be written out again.

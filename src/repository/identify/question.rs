@@ -58,7 +58,7 @@ impl Lookup<'_> {
             return Some(Question::BehindPlugin { path });
         }
 
-        if matches!(error, PlacementError::Unverified { .. }) {
+        if matches!(error, PlacementError::Unverified { .. } | PlacementError::Unremovable { .. }) {
             return self.confirming_question();
         }
 
