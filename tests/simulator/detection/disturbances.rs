@@ -9,7 +9,7 @@ use rstest::rstest;
 use super::disturbed::{Disturbance, DisturbedRun, Finished};
 use super::on_all_cores;
 use super::recording::{Pod, Recording, benchmark_path};
-use super::truth::Truth;
+use super::truth::{Truth, is_fresh};
 
 /// About as long as an undisturbed step takes.
 const STEP_SECONDS: u64 = 360;
@@ -19,8 +19,8 @@ struct Case<'a> {
     run: DisturbedRun<'a>,
 }
 
-/// Seed 0 has no disturbances.
-fn cases(recordings: &[Recording], seed: u64) -> Vec<Case<'_>> {
+/// With `only`, the seed draws just the times.
+fn cases(recordings: &[Recording], seed: u64, only: Option<Disturbance>) -> Vec<Case<'_>> {
     let new_pods: serde_json::Value =
         serde_json::from_slice(&std::fs::read(benchmark_path("new-pods.json")).unwrap()).unwrap();
     let mut rng = SeededRng(seed);
@@ -32,14 +32,22 @@ fn cases(recordings: &[Recording], seed: u64) -> Vec<Case<'_>> {
             continue;
         }
         for (replicas, steps) in [(4, 3), (1, 1)] {
-            let disturbance =
-                if seed == 0 { Disturbance::None } else { Disturbance::draw(&mut rng, recording, replicas) };
+            let disturbance = only.unwrap_or_else(|| Disturbance::draw(&mut rng, recording, replicas));
             let at = Duration::from_secs(rng.below(steps * STEP_SECONDS));
             let choice = rng.below(100).try_into().unwrap();
             cases.push(Case { truth, run: DisturbedRun { recording, changed, replicas, disturbance, at, choice } });
         }
     }
     cases
+}
+
+/// `name` is a seed, 0 for no disturbance, or `burst`.
+fn named_cases<'a>(recordings: &'a [Recording], name: &str) -> Vec<Case<'a>> {
+    match name {
+        "0" => cases(recordings, 0, Some(Disturbance::None)),
+        "burst" => cases(recordings, 1, Some(Disturbance::Burst)),
+        seed => cases(recordings, seed.parse().unwrap(), None),
+    }
 }
 
 fn ends_well(truth: Truth, finished: &Finished) -> bool {
@@ -49,9 +57,10 @@ fn ends_well(truth: Truth, finished: &Finished) -> bool {
 #[test]
 #[ignore = "takes minutes of every core for each seed in KAPR_SEEDS"]
 fn disturbances_rarely_change_how_a_run_ends() {
-    let recordings = Recording::load_all();
+    let mut recordings = Recording::load_all();
+    recordings.retain(|recording| !is_fresh(recording));
     let seeds = std::env::var("KAPR_SEEDS").unwrap_or_else(|_| "1".to_owned());
-    let cases = seeds.split(',').flat_map(|seed| cases(&recordings, seed.parse().unwrap())).collect::<Vec<_>>();
+    let cases = seeds.split(',').flat_map(|seed| named_cases(&recordings, seed)).collect::<Vec<_>>();
     let results = on_all_cores(&cases, |case| case.run.finish());
 
     let mut rows = BTreeMap::<_, Vec<&Finished>>::new();
@@ -76,7 +85,11 @@ fn disturbances_rarely_change_how_a_run_ends() {
         println!("{:<9} {name:<15} {:>4} {right:>6} {denied:>7}", format!("{truth:?}"), results.len());
         shares.extend(disturbance.is_none().then_some(right * 100 / results.len()));
     }
-    assert!(shares.iter().all(|percent| *percent >= 90), "the shares of right endings are {shares:?}");
+    // A limit that throttles under a burst may well be stopped, so those runs have no goal.
+    assert!(
+        seeds == "burst" || shares.iter().all(|percent| *percent >= 90),
+        "the shares of right endings are {shares:?}"
+    );
 }
 
 /// Each event falls into a step without a control group.

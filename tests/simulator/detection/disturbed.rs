@@ -8,7 +8,7 @@ use kapr::sandbox::{NodeConfig, Sandbox, SeededRng};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::playback::{Conditions, Labels, Requests, TICK_MS, Track, is_counter};
+use super::playback::{Conditions, Labels, PERIODS, Requests, TICK_MS, Track, is_counter};
 use super::recording::{Pod, Recording};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, monitored_nodes};
@@ -21,6 +21,8 @@ const TICK: Duration = Duration::from_millis(TICK_MS.unsigned_abs());
 const LEAD: Duration = Duration::from_mins(8);
 
 const OUTAGE: Duration = Duration::from_secs(20);
+
+const BURST: Duration = Duration::from_secs(200);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Disturbance {
@@ -42,6 +44,8 @@ pub enum Disturbance {
     FallingTraffic,
     /// The pods are a minute old when the rollout starts.
     YoungPods,
+    /// Every pod has three times its load for a while. No seed draws it.
+    Burst,
 }
 
 impl Disturbance {
@@ -206,6 +210,7 @@ impl DisturbedRun<'_> {
         };
         let load = match self.disturbance {
             Disturbance::FallingTraffic => 1.0 - (since.unwrap_or_default().as_secs_f64() / 600.0).min(0.5),
+            Disturbance::Burst if since.is_some_and(|since| since < BURST) => 3.0,
             _ if self.is_standby(player) => 0.02,
             _ => 1.0,
         };
@@ -274,10 +279,13 @@ fn scrape<'a>(
     recorded: impl Iterator<Item = (&'a Labels, f64)>,
     conditions: Conditions,
 ) -> Vec<(Labels, f64)> {
+    let recorded = recorded.collect::<Vec<_>>();
+    let periods = recorded.iter().find(|(labels, _)| labels["__name__"] == PERIODS).map_or(0.0, |(_, value)| *value);
+
     let mut gauges = Vec::new();
     for (labels, value) in recorded {
         if is_counter(labels) {
-            let (labels, increase) = conditions.apply(labels, value);
+            let (labels, increase) = conditions.apply(labels, value, periods);
             *player.counters.entry(labels).or_default() += increase;
         } else {
             gauges.push((labels.clone(), value));

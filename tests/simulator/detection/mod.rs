@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use self::recording::{Pod, Recording, benchmark_path};
 use self::replay::{Ending, Replay, Replayed};
-use self::truth::{Truth, is_set_aside};
+use self::truth::{Truth, is_fresh, is_set_aside};
 use crate::simulation::paused_runtime;
 
 /// The time between the starts of two no-change comparisons of one pod.
@@ -32,7 +32,13 @@ struct Case<'a> {
 
 impl Case<'_> {
     fn set(&self) -> &'static str {
-        if self.truth != Truth::NoChange && is_set_aside(&self.name) { "set-aside" } else { "open" }
+        if is_fresh(self.replay.recording) {
+            "fresh"
+        } else if self.truth != Truth::NoChange && is_set_aside(&self.name) {
+            "set-aside"
+        } else {
+            "open"
+        }
     }
 
     fn group(&self) -> &'static str {

@@ -9,6 +9,13 @@ pub type Labels = BTreeMap<String, String>;
 /// The recordings' scrape interval.
 pub const TICK_MS: i64 = 10_000;
 
+pub const PERIODS: &str = "container_cpu_cfs_periods_total";
+
+const THROTTLED_PERIODS: &str = "container_cpu_cfs_throttled_periods_total";
+
+/// A period lasts 100 ms.
+const PERIODS_PER_TICK: f64 = 100.0;
+
 /// Parts of the names of metrics that neither an evaluator nor preflight reads.
 const SKIPPED_METRICS: [&str; 3] = ["burst", "throttled_seconds", "pressure_io"];
 
@@ -82,8 +89,8 @@ pub enum Requests {
 }
 
 impl Conditions {
-    /// The series that gets a counter's increase, and the increase.
-    pub fn apply(self, labels: &Labels, increase: f64) -> (Labels, f64) {
+    /// The series that gets a counter's increase, and the increase. `periods` is the recorded increase of [`PERIODS`].
+    pub fn apply(self, labels: &Labels, increase: f64, periods: f64) -> (Labels, f64) {
         let mut labels = labels.clone();
         let is_request = !labels["__name__"].starts_with("container_");
         let is_finite_bucket = labels.get("le").is_some_and(|bound| bound != "+Inf");
@@ -95,6 +102,14 @@ impl Conditions {
                 "503".clone_into(status);
             }
         }
-        (labels, increase * self.load)
+
+        // Under more load, more periods have work, and more work meets in each of them.
+        let active_periods = (periods * self.load).min(PERIODS_PER_TICK);
+        let increase = match labels["__name__"].as_str() {
+            PERIODS if self.load > 1.0 => active_periods,
+            THROTTLED_PERIODS if self.load > 1.0 => (increase * self.load * self.load).min(active_periods),
+            _ => increase * self.load,
+        };
+        (labels, increase)
     }
 }

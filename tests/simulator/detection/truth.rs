@@ -73,3 +73,8 @@ fn counts_server_errors(labels: &BTreeMap<String, String>) -> bool {
 pub fn is_set_aside(change: &str) -> bool {
     Sha256::digest(change)[0] % 3 == 0
 }
+
+/// These were recorded after the rule for a single replica was fixed, and no rule is tuned on them.
+pub fn is_fresh(recording: &Recording) -> bool {
+    ["search", "reports", "proxy", "ledger"].contains(&recording.workload.as_str())
+}
