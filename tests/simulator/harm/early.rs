@@ -11,7 +11,8 @@ use crate::environment::NAMESPACE;
 
 #[rstest]
 #[case::clear(3, "", true)]
-#[case::no_control_group(1, "", false)]
+#[case::a_single_replica(1, "", true)]
+#[case::the_last_step(3, "--steps 100%", true)]
 #[case::a_named_evaluator(3, "--analyze cpu-throttling", false)]
 #[tokio::test(start_paused = true)]
 async fn only_clear_harm_is_stopped_early(#[case] replicas: usize, #[case] flags: &str, #[case] is_early: bool) {

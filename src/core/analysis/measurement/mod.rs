@@ -90,6 +90,9 @@ pub struct GroupStats {
     /// Baseline mean of the group's pods that have one.
     #[serde(rename = "past")]
     pub baseline: Option<Decimal>,
+    /// Before the run, each pod was idle or had nothing to measure, such as a CPU limit. Not recorded.
+    #[serde(skip)]
+    pub was_idle: bool,
     /// Canary pods above their cutoff.
     #[serde(default)]
     pub failing: usize,
@@ -144,8 +147,9 @@ impl GroupStats {
         let value = |sample: &PodSample| sample.state.value();
         let (pods, mean) = (samples.clone().count(), Decimal::mean(samples.clone().filter_map(value)));
         let uids = samples.map(|sample| &sample.uid).collect::<BTreeSet<_>>();
-        let baseline = baseline.iter().filter(|sample| uids.contains(&sample.uid)).filter_map(value);
-        Self { pods, states, mean, baseline: Decimal::mean(baseline), failing: 0 }
+        let baseline = baseline.iter().filter(|sample| uids.contains(&sample.uid));
+        let was_idle = pods > 0 && baseline.clone().filter(|sample| sample.state == SampleState::Idle).count() == pods;
+        Self { pods, states, mean, baseline: Decimal::mean(baseline.filter_map(value)), was_idle, failing: 0 }
     }
 
     /// Counts of pods that lack an expected value, by state.
@@ -257,6 +261,8 @@ impl Measurement {
     pub fn for_record(&self) -> Self {
         let mut truncated = self.clone();
         truncated.pods.truncate(MAX_RECORDED_PODS);
+        truncated.canary.was_idle = false;
+        truncated.control.was_idle = false;
         truncated
     }
 

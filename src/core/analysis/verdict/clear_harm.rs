@@ -1,14 +1,19 @@
 //! Harm that needs no full window: a lowered limit holds the canary pods back, while neither the control group nor the
 //! same pods before the run show that. It must show in two short windows that do not overlap, and not end between them.
 //!
+//! Without a control group, as for a single replica or in the last step, the pods' own past is enough for throttling: if
+//! they were not throttled before, the lower limit is the cause, whatever their load does. No recording shows the same
+//! for memory pressure.
+//!
 //! CPU pressure after a lower request is left to the full windows, because a busy neighbor on the canary's node causes
 //! it too. A limit acts on its own container alone.
 
 use std::collections::BTreeMap;
 
 use super::Verdict;
+use super::compare::Fails;
 use crate::core::analysis::evaluators::{cpu_throttling, memory_pressure};
-use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::base::time::elapsed;
 
@@ -33,7 +38,7 @@ impl ClearHarm {
                 continue;
             };
             if is_clear && elapsed(first.at, last.at) >= last.lookback.saturating_mul(further_windows) {
-                return Some(Confirmed { first, last: last.clone() });
+                return Some(Confirmed { first: as_failure(first), last: as_failure(last.clone()) });
             }
             self.0.insert(last.evaluator.clone(), first);
         }
@@ -48,8 +53,22 @@ fn is_clear(policy: &AnalysisPolicy, measurement: &Measurement) -> bool {
     let is_sooner = measurement.lookback < policy.lookback;
     let is_new = control.mean.max(canary.baseline) <= Some(*threshold);
     let has_failed = !control.is_empty() && measurement.verdict() == Some(&Verdict::Fail);
+    let has_past = canary.baseline.is_some() || canary.was_idle;
+    let is_newly_throttled = evaluator == cpu_throttling::NAME && has_past && measurement.shows_harm();
 
-    measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && has_failed
+    measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && (has_failed || is_newly_throttled)
+}
+
+/// The second window has settled what the lack of a control group left open.
+fn as_failure(mut measurement: Measurement) -> Measurement {
+    for pod in &mut measurement.pods {
+        if pod.fails == Fails::Perhaps && pod.cutoff.is_some() && pod.sample.state.value() > pod.cutoff {
+            pod.fails = Fails::Yes;
+        }
+    }
+
+    measurement.canary.failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
+    Measurement { outcome: MeasurementOutcome::Judged(Verdict::Fail), ..measurement }
 }
 
 /// Harm near the threshold dips below it now and then, without having ended.
