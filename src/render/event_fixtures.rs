@@ -193,6 +193,7 @@ impl EventScript {
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             remaining_edit: None,
+            check_time: None,
             other_decreases: Vec::new(),
             still_unwell: Vec::new(),
             template_restored: false,

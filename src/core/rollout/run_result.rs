@@ -86,6 +86,9 @@ pub struct RunResult {
     /// The step of an undo that no command takes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remaining_edit: Option<String>,
+    /// When the check among the next commands will be meaningful.
+    #[serde(skip)]
+    pub check_time: Option<String>,
     /// After a requested rollback, the decreases that are still in effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_decreases: Vec<Decrease>,

@@ -370,6 +370,7 @@ mod tests {
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             remaining_edit: None,
+            check_time: None,
             other_decreases: Vec::new(),
             still_unwell: Vec::new(),
             template_restored: false,

@@ -187,7 +187,8 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
     if status.record.run.as_ref().and_then(Run::outcome).is_some_and(RunOutcome::is_validated) {
         page.messages("note", status.owner.as_deref().map(owner_advice));
     }
-    page.messages("note", status.next.edit.as_ref().filter(|_| status.fix().is_none()));
+    let edit = status.next.edit.as_ref().filter(|_| status.fix().is_none());
+    page.messages("note", edit.into_iter().chain(&status.next.check_time));
     let accepts = matches!(status.standing.todo, Todo::Accept(_));
     let label = |command: &Suggestion| {
         if accepts && command.verb == Verb::Rollout && command.purpose == Purpose::OfVerb {

@@ -123,6 +123,7 @@ impl RunResult {
         }
         notes.extend(self.notes_of_final_check());
         notes.extend(self.remaining_edit.clone());
+        notes.extend(self.check_time.clone());
         notes
     }
 

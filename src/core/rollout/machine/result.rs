@@ -82,6 +82,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         check_scope,
         owner,
         remaining_edit: None,
+        check_time: None,
         other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
         next: Vec::new(),

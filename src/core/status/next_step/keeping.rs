@@ -104,11 +104,8 @@ impl CurrentState<'_> {
                 }
             }
         };
-        let is_too_early = self.observed.reports.is_verified && step.commands().iter().any(Suggestion::measures);
-        let seconds = self.time_until_measurable(run).as_secs();
-        let edit = (is_too_early && seconds > 0)
-            .then(|| format!("it is too early to measure the values; check again in {seconds}s"));
-        Some(Next { edit, ..step.or(self.rollback(run)) })
+        let check_time = step.commands().iter().any(Suggestion::measures).then(|| self.check_time(run));
+        Some(Next { check_time, ..step.or(self.rollback(run)) })
     }
 
     /// For cuts that had no analysis although there is a Prometheus, unless this view has just measured them.
@@ -125,6 +122,12 @@ impl CurrentState<'_> {
 
         let command = follow_up_of(run, &workload.reference).filter(|_| is_unchecked && !is_measured)?;
         Some(command.with_purpose(Purpose::Measure))
+    }
+
+    fn check_time(&self, run: &Run) -> String {
+        let minutes = self.time_until_measurable(run).as_secs().div_ceil(60);
+        let when = if minutes == 0 { "now".to_owned() } else { format!("in {minutes}m") };
+        format!("the check can find clear harm {when}, but confirms the values only after a day")
     }
 
     fn time_until_measurable(&self, run: &Run) -> Duration {

@@ -59,6 +59,8 @@ pub(crate) struct Next {
     alternative: Option<Suggestion>,
     /// What no command does, as a sentence without its period.
     pub edit: Option<String>,
+    /// When a suggested check will be meaningful, in the same form.
+    pub check_time: Option<String>,
 }
 
 impl NextStep {
@@ -92,7 +94,7 @@ impl NextStep {
 
     fn or(self, alternative: Option<Suggestion>) -> Next {
         let alternative = alternative.filter(|other| matches!(self.commands(), [only] if only != other));
-        Next { step: self, alternative, edit: None }
+        Next { step: self, alternative, edit: None, check_time: None }
     }
 }
 

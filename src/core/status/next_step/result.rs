@@ -13,6 +13,7 @@ impl RunResult {
     pub(crate) fn apply_next(&mut self, next: &Next, run: &Run, standing: &Standing) {
         self.next = next.commands();
         self.remaining_edit.clone_from(&next.edit);
+        self.check_time.clone_from(&next.check_time);
         if !self.conclusion.is_validated() {
             let of_others = standing.pod_only.replacements(&ContainerResources::new());
             of_others.settings().for_each(|value| self.new_pod_values.set(value));
