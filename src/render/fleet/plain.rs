@@ -51,7 +51,9 @@ impl Plain {
             self.disconnected.remove(&member);
             matches!(wait?.reason, WaitReason::Lease { .. })
         };
-        wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", waits::waiting_for(wait)).into()))
+        let wait = wait.filter(|_| is_logged)?;
+        let left = waits::time_left(wait, wait.since).map_or(String::new(), |left| format!(" ({left})"));
+        Some(("wait", format!("waiting {}{left}", waits::waiting_for(wait)).into()))
     }
 
     /// The label and message for a run event, if it matters in a log shared by hundreds of workloads.
