@@ -27,7 +27,7 @@ use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::RunSpec;
 use crate::core::record::persist::Persist;
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::fleet::{MaxFailed, Parallel, common_cause};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -208,11 +208,13 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
         Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.recommendation_file();
     document["spec"]["policy"] =
         serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(ErrorKind::Unexpected, error))?;
-    // In a file, the default steps would count as explicit, and so hold up a rescue.
-    if !spec.has_explicit_pace
-        && let Some(fields) = document["spec"]["policy"].as_object_mut()
-    {
-        fields.retain(|name, _| name != "steps" && name != "pause");
+    // In a file, the default steps would count as explicit and hold up a rescue, and the default pause would always apply.
+    if let Some(fields) = document["spec"]["policy"].as_object_mut() {
+        fields.retain(|name, _| match name.as_str() {
+            "steps" => spec.has_explicit_pace,
+            "pause" => policy.pause != Pause::Default,
+            _ => true,
+        });
     }
     // A default that is written out would be explicit in the Job.
     if let Some(analysis) = document.pointer_mut("/spec/policy/analysis").and_then(|value| value.as_object_mut()) {

@@ -17,6 +17,7 @@ use crate::core::record::journal::{
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::status::{Status, status};
@@ -168,6 +169,7 @@ impl RecordBuilder {
             restarts: BTreeMap::new(),
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         });
         let pods = selected.collect::<Vec<_>>();
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);

@@ -16,6 +16,7 @@ use crate::core::record::journal::{
 };
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::testing;
 
@@ -110,6 +111,7 @@ impl SizedRecord {
                     restarts,
                     is_late: false,
                     was_unwell: false,
+                    effect: ResizeEffect::MayHarm,
                 }
             };
             let pods = (selected..desired).map(build_pod).collect();

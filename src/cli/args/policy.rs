@@ -9,7 +9,8 @@ use super::analysis::AnalysisFlags;
 use super::global::{DEFAULT_HEADING, choice};
 use crate::core::model::recommendation::steps::Steps;
 use crate::core::record::persist::Persist;
-use crate::core::record::run::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
+use crate::core::record::run::pause::Pause;
+use crate::core::record::run::policy::{OnDeferred, OnInfeasible, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::record::startup::StartupMode;
 
 // Each flag is a field of `spec.policy` in the recommendation file.
@@ -28,6 +29,8 @@ pub struct PolicyFlags {
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SHARES")]
     pub steps: Option<Steps>,
     /// Wait after each step, or manual [default: 1m]
+    ///
+    /// By default, a step without an analysis does not wait if it only raises values and restarts no container.
     ///
     /// With manual, the run stops after each step but the last until you approve the next one: at the prompt on a
     /// terminal, otherwise with `resume` after exit code 9. --yes does not approve steps.

@@ -6,7 +6,7 @@ use super::before_deploy::{Announcements, Outlook};
 use super::preflight::Checked;
 use super::{AdoptArgs, AdoptTarget, context_name, deploy_command};
 use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::warn;
+use crate::cli::ui::streams::{inform, warn};
 use crate::core::preflight::startup::description;
 use crate::core::record::journal::outcome_name;
 use crate::core::rollout::adopt::Adoptable;
@@ -37,6 +37,7 @@ pub(super) fn deploy_prompt(
             .iter()
             .filter_map(|target| Some(format!("{}: {}", target.label, target.adoptable.unmeasured.no_data_note()?)));
         warn(&without_data.collect::<Vec<_>>());
+        inform(&Vec::from_iter(time_for_new_pods(&checked.targets).map(|time| format!("this takes {time}"))));
     }
     announced.restarted.retain(|label| !checked.restarted.contains(label));
     announced.restarted.extend(checked.restarted.iter().cloned());
@@ -100,8 +101,15 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcement
         .fields("checks", targets.iter().flat_map(unmeasured_cuts))
         .fields("lower", announced.lowered)
         .fields("restart", announced.restarted)
+        .fields(Prompt::TIME, time_for_new_pods(targets))
         .fields("hold", hold)
         .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
+}
+
+/// The workloads are adopted at the same time.
+fn time_for_new_pods(targets: &[AdoptTarget<'_>]) -> Option<String> {
+    let longest = targets.iter().map(|target| target.adoptable.new_pods_time).max().filter(|time| !time.is_zero())?;
+    Some(format!("at least {}, because the new pods go through the steps", humantime::format_duration(longest)))
 }
 
 fn unmeasured_cuts(AdoptTarget { label, adoptable, .. }: &AdoptTarget<'_>) -> Vec<String> {

@@ -8,7 +8,7 @@ use crate::cli::session::Session;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::record::run::outcome::StopReason;
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightDepth;

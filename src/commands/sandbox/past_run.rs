@@ -13,6 +13,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Sl
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::record::journal::{Entry, Generations, Record, RunStarted, RunTask, SelectedPod};
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::error::CommandResult;
 
@@ -47,6 +48,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         restarts: [].into(),
         is_late: false,
         was_unwell: false,
+        effect: ResizeEffect::MayHarm,
     });
     let mut entries = vec![
         Entry::RunStarted(Box::new(started)),

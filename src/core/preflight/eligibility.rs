@@ -25,6 +25,7 @@ use crate::core::model::pod::{
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::record::journal::UnwellPods;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{lowered, raised};
 
@@ -68,6 +69,7 @@ pub struct Eligible {
     pub at_target: bool,
     /// The spec has the target but the status does not: the resize is Deferred, failing or in progress.
     pub is_pending: bool,
+    pub effect: ResizeEffect,
     pub warnings: Vec<PodWarning>,
 }
 
@@ -133,6 +135,7 @@ pub(crate) fn check_eligibility(
         at_target: changes.is_empty(),
         // Compare all of each container's values, even if the target names only some.
         is_pending: changes.is_empty() && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
+        effect: ResizeEffect::on(pod, target),
         warnings: pod_warnings(pod, &changes, &pod_level, context),
     })
 }

@@ -28,6 +28,7 @@ use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::UnwellPods;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 
 /// The plan for one workload.
@@ -251,8 +252,17 @@ impl Plan {
 
     /// The minimum duration of the run. A step that adds no pod takes no time.
     pub(crate) fn min_duration(&self, policy: &Policy) -> Duration {
-        let nonempty_steps = self.nonempty_steps().count();
-        policy.min_duration(u32::try_from(nonempty_steps).unwrap_or(u32::MAX))
+        let mut effects = BTreeMap::<usize, ResizeEffect>::new();
+        for (pod, eligible) in self.eligible() {
+            let Some(step) = pod.step else { continue };
+            let effect = effects.entry(step).or_insert(eligible.effect);
+            *effect = eligible.effect.max(*effect);
+        }
+        policy.min_duration(&effects.into_values().collect::<Vec<_>>())
+    }
+
+    pub(crate) fn effect(&self) -> ResizeEffect {
+        ResizeEffect::of_all(self.eligible().map(|(_, eligible)| eligible.effect))
     }
 
     /// Whether the first step that changes a pod leaves another one as it is.

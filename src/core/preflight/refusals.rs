@@ -14,7 +14,8 @@ use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::{PersistPreflight, RunSpec};
 use crate::core::record::persist::{self};
-use crate::core::record::run::policy::{Pause, Policy};
+use crate::core::record::run::pause::Pause;
+use crate::core::record::run::policy::Policy;
 
 /// The error if the plan has no eligible pod or cannot be rolled back.
 pub(super) fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {

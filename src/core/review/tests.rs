@@ -12,6 +12,7 @@ use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::testing::{self, containers, run_started};
 
@@ -64,6 +65,7 @@ pub(crate) fn record(runs: &[&str]) -> Record {
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         };
         entries.push(Entry::RunStarted(Box::new(started)));
         let before = whole(if ending == "eased" { last_target } else { "" });

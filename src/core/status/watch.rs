@@ -179,7 +179,7 @@ fn started(watched: &WatchedWorkload, run: &Run) -> Started {
         is_rollback: matches!(run.stage, Stage::RollingBack { is_abort: false, .. }),
         supersedes: run.started.supersedes,
         steps: run.started.policy.steps.shares().to_vec(),
-        min_step_duration: run.started.policy.min_step_duration(),
+        min_step_duration: run.started.policy.min_step_duration(run.effect()),
         // Replayed as step events instead.
         resumed_steps: Vec::new(),
         eligible: run.started.eligible,
@@ -221,6 +221,7 @@ mod tests {
         Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod,
     };
     use crate::core::record::run::outcome::{Conclusion, RunOutcome};
+    use crate::core::record::run::pause::ResizeEffect;
     use crate::core::record::run::policy::Policy;
     use crate::core::rollout::outcome::{Goal, Outcome};
     use crate::core::rollout::run_result::RunResult;
@@ -291,6 +292,7 @@ mod tests {
             restarts: BTreeMap::new(),
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
         Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }

@@ -25,7 +25,7 @@ use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::preflight::runtime;
 use crate::core::preflight::startup::description;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::change::key_label;
 

@@ -16,7 +16,7 @@ use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::standing::lowered;
 use crate::core::record::stored_text::commits::explanation_in;
 use crate::core::review::{Decision, MAX_FIELDS, Review};

@@ -8,7 +8,7 @@ use crate::cli::session::Session;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::capacity::shared::{Demand, Room, shared_shortages, unread_nodes};
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::fleet::mode::{AfterFailure, Order, RunMode};
 use crate::render::term::text::plural;

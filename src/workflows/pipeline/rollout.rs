@@ -17,7 +17,7 @@ use crate::core::preflight::warnings::WarningKind;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::journal::RunStarted;
 use crate::core::record::persist::Persist;
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::core::rollout::intent::RunIntent;

@@ -3,6 +3,7 @@
 mod blame;
 mod early;
 mod fleet;
+mod waits;
 
 use std::sync::Arc;
 use std::time::Duration;

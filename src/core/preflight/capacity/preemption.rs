@@ -195,6 +195,7 @@ mod tests {
     use crate::core::model::pod::PodUid;
     use crate::core::preflight::plan::plan;
     use crate::core::record::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
+    use crate::core::record::run::pause::ResizeEffect;
     use crate::core::record::run::policy::Policy;
     use crate::core::testing::{self, parse_resources};
 
@@ -335,6 +336,7 @@ mod tests {
             restarts,
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         };
         let started = Entry::RunStarted(Box::new(testing::run_started()));
         let entries = vec![started, Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] }];

@@ -23,6 +23,7 @@ use crate::core::record::journal::adoption::Adoption;
 use crate::core::record::journal::{Confirmed, KeptValue, RunTask, UnwellPods};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::timeline::ReplacedEdits;
 use crate::core::record::startup::StartupCheck;
@@ -327,6 +328,8 @@ pub struct SelectedPod {
     pub is_late: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_unwell: bool,
+    #[serde(default, skip_serializing_if = "ResizeEffect::may_harm")]
+    pub effect: ResizeEffect,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

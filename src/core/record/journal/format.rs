@@ -7,7 +7,8 @@ use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::run::policy::{Pause, Policy};
+use crate::core::record::run::pause::Pause;
+use crate::core::record::run::policy::Policy;
 
 /// The first format with adoption.
 const ADOPTION_SCHEMA: u32 = 3;

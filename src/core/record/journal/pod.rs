@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Run;
 use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::standing::timeline::ReplacedEdits;
 
 /// The recorded state of a pod that the run has selected.
@@ -26,6 +27,7 @@ pub struct RecordedPod {
     pub is_late: bool,
     /// It was not ready when a run that only raises values selected it.
     pub was_unwell: bool,
+    pub effect: ResizeEffect,
 }
 
 impl RecordedPod {
@@ -49,6 +51,11 @@ impl RecordedPod {
 }
 
 impl Run {
+    /// That of the pods so far, which the others are likely to share.
+    pub(crate) fn effect(&self) -> ResizeEffect {
+        self.pods.values().map(|pod| pod.effect).max().unwrap_or_default()
+    }
+
     /// Gives its pods the baselines from before the edits.
     pub(crate) fn undo_edits(&mut self, ReplacedEdits { edits, before }: ReplacedEdits) {
         for pod in self.pods.values_mut() {

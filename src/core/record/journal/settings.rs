@@ -33,6 +33,7 @@
 //! | `confirmed` | 0.11.0 | a grown heap, a new OOM kill and a pod that was raised by hand only get a warning |
 //! | `replacedQueries` | 0.11.0 | the run has had only the queries of its policy |
 //! | `contestedNodes` | 0.11.0 | a resize that stays Deferred denies the values |
+//! | `hasDefaultPause`, and `effect` of a pod | 0.11.0 | every step pauses |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.
@@ -46,6 +47,7 @@ use crate::core::analysis::series::metric_names::MetricSet;
 use crate::core::analysis::source::LabelNames;
 use crate::core::analysis::source::secrets::REDACTED;
 use crate::core::analysis::source::sigv4::SigV4;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::run::policy::{Policy, is_default};
 use crate::core::record::startup::StartupMode;
 
@@ -64,6 +66,8 @@ struct Settings {
     allow_unhealthy: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     verify: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_default_pause: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requests_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,6 +98,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let verify_startup = policy.verify_startup.take();
     let explicit = std::mem::take(&mut policy.analysis.explicit);
     let chosen = std::mem::take(&mut policy.analysis.chosen);
+    let has_default_pause = policy.pause == Pause::Default;
     Settings {
         policy,
         header_files,
@@ -101,6 +106,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         metric_set,
         allow_unhealthy,
         verify,
+        has_default_pause,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -119,6 +125,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         metric_set,
         allow_unhealthy,
         verify,
+        has_default_pause,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -128,6 +135,9 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
     policy.requests_only = requests_only;
+    if has_default_pause {
+        policy.pause = Pause::Default;
+    }
     policy.analysis.explicit = explicit;
     policy.analysis.chosen = chosen;
     (policy.verify, policy.verify_startup) = (verify, verify_startup);

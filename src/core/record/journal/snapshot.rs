@@ -18,6 +18,7 @@ use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::run::outcome::StopReason;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::startup::StartupCheck;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -83,6 +84,8 @@ struct PodSnapshot {
     is_late: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_unwell: bool,
+    #[serde(default, skip_serializing_if = "ResizeEffect::may_harm")]
+    effect: ResizeEffect,
 }
 
 impl RunSnapshot {
@@ -99,6 +102,7 @@ impl RunSnapshot {
             is_from_adoption: recorded.is_from_adoption,
             is_late: recorded.is_late,
             was_unwell: recorded.was_unwell,
+            effect: recorded.effect,
         });
         let pods = pods.collect();
         Self {
@@ -147,6 +151,7 @@ impl RunSnapshot {
                     is_from_adoption,
                     is_late,
                     was_unwell: pod.was_unwell,
+                    effect: pod.effect,
                 },
             );
         }

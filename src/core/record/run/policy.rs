@@ -1,9 +1,11 @@
 //! The settings of a run. Every field is a `rollout` flag and a field of the recommendation file.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::pause::{Pause, ResizeEffect};
 use crate::core::analysis::policy::{AnalysisPatch, AnalysisPolicy};
 use crate::core::model::recommendation::duration_text::{self, parse_unbounded};
 use crate::core::model::recommendation::steps::Steps;
@@ -32,56 +34,6 @@ pub enum OnInfeasible {
     Fail,
     /// The pod is evicted, as with [`OnDeferred::Evict`].
     Evict,
-}
-
-/// What follows a step whose pods are at target and ready.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub enum Pause {
-    Timed(Duration),
-    /// The run stops until a user approves the next step.
-    Manual,
-}
-
-impl Pause {
-    pub const fn duration(self) -> Duration {
-        match self {
-            Self::Timed(duration) => duration,
-            Self::Manual => Duration::ZERO,
-        }
-    }
-
-    /// Parses `manual`, or a duration of at most a year.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let pause = Self::try_from(text.to_owned())?;
-        within_a_year(pause.duration()).map(|_| pause)
-    }
-}
-
-impl From<Duration> for Pause {
-    fn from(duration: Duration) -> Self {
-        Self::Timed(duration)
-    }
-}
-
-impl TryFrom<String> for Pause {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        if text == "manual" {
-            return Ok(Self::Manual);
-        }
-        parse_unbounded(&text).map(Self::Timed).map_err(|error| format!("{error}, or manual"))
-    }
-}
-
-impl From<Pause> for String {
-    fn from(pause: Pause) -> Self {
-        match pause {
-            Pause::Timed(duration) => humantime::format_duration(duration).to_string(),
-            Pause::Manual => "manual".to_owned(),
-        }
-    }
 }
 
 /// The resolved settings of a run.
@@ -148,7 +100,7 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             steps: Steps::default(),
-            pause: Duration::from_mins(1).into(),
+            pause: Pause::Default,
             min_ready: Duration::from_secs(10),
             max_in_flight: 10_000,
             max_unavailable: 1,
@@ -177,21 +129,34 @@ impl Policy {
         self.on_deferred == OnDeferred::Evict || self.on_infeasible == OnInfeasible::Evict
     }
 
-    /// The minimum duration of any step.
-    pub(crate) fn min_step_duration(&self) -> Duration {
-        self.step_duration(self.analysis.is_enabled() && !self.analysis.chosen.skips_middle_steps)
+    /// The minimum duration of any step with this effect.
+    pub(crate) fn min_step_duration(&self, effect: ResizeEffect) -> Duration {
+        self.step_duration(effect, self.analysis.is_enabled() && !self.analysis.chosen.skips_middle_steps)
     }
 
-    /// The minimum duration of this many steps.
-    pub(crate) fn min_duration(&self, steps: u32) -> Duration {
-        let first_and_last = steps.min(2);
-        let outer = self.step_duration(self.analysis.is_enabled()).saturating_mul(first_and_last);
-        outer.saturating_add(self.min_step_duration().saturating_mul(steps - first_and_last))
+    /// The minimum duration of steps with these effects.
+    pub(crate) fn min_duration(&self, effects: &[ResizeEffect]) -> Duration {
+        let durations = effects.iter().enumerate().map(|(index, effect)| {
+            let is_middle = index > 0 && index + 1 < effects.len();
+            if is_middle {
+                self.min_step_duration(*effect)
+            } else {
+                self.step_duration(*effect, self.analysis.is_enabled())
+            }
+        });
+        durations.fold(Duration::ZERO, Duration::saturating_add)
+    }
+
+    /// The minimum time in which `adopt` resizes this many new pods. They go through the steps, without an analysis.
+    pub(crate) fn min_duration_for_new_pods(&self, pods: usize, effect: ResizeEffect) -> Duration {
+        let counts = self.steps.shares().iter().map(|share| share.of(pods).min(pods)).chain([pods]);
+        let steps = counts.filter(|count| *count > 0).collect::<BTreeSet<_>>().len();
+        self.step_duration(effect, false).saturating_mul(u32::try_from(steps).unwrap_or(u32::MAX))
     }
 
     /// `min_ready`, then the longer of the pause and the analysis window.
-    fn step_duration(&self, is_analyzed: bool) -> Duration {
-        let pause = self.pause.duration();
+    fn step_duration(&self, effect: ResizeEffect, is_analyzed: bool) -> Duration {
+        let pause = self.pause.after(effect, is_analyzed);
         let window = self.analysis.lookback.saturating_add(self.analysis.collection_lag);
         self.min_ready + if is_analyzed { pause.max(window) } else { pause }
     }
@@ -357,8 +322,9 @@ mod tests {
 
     #[test]
     fn a_policy_round_trips() {
-        let text = serde_json::to_string(&Policy::default()).unwrap();
-        assert_eq!(serde_json::from_str::<Policy>(&text).unwrap(), Policy::default());
+        let policy = Policy { pause: Pause::Manual, ..Policy::default() };
+        let text = serde_json::to_string(&policy).unwrap();
+        assert_eq!(serde_json::from_str::<Policy>(&text).unwrap(), policy);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ResourceKey, Slot};
 use crate::core::record::journal::{Append, CompactedHistory, Entry, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::testing::{self, parse_resources, run_started};
 
@@ -54,6 +55,7 @@ fn record(runs: &[&str]) -> Record {
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         };
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
         [vec![Entry::RunStarted(Box::new(started)), selected], ending_entries(ending)].concat()

@@ -1,5 +1,7 @@
 //! The check of a workload's pods before an adoption, and whether there is anything to adopt.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::AdoptableValues;
@@ -18,6 +20,7 @@ use crate::core::preflight::startup;
 use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::{KeptValue, Record, RunSummary};
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::standing::Standing;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::final_check::Live;
@@ -40,6 +43,8 @@ pub struct Adoptable {
     pub runs: Vec<RunSummary>,
     /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
+    /// How long that takes at least.
+    pub new_pods_time: Duration,
     warnings: Vec<Warning>,
     /// What the requested startup check cannot cover.
     pub startup_gap: Option<Gap>,
@@ -81,7 +86,11 @@ impl Adoptable {
         let (replaced, kept) = healthy.partition::<Vec<_>, _>(|pod| {
             is_deploy && is_left_to_controller(reference.kind, pod, validated.is_on(pod))
         });
+        let effect = ResizeEffect::of_all(kept.iter().map(|pod| ResizeEffect::on(pod, target)));
         let new_pods = validated.count_pods_to_resize(record, &workload, kept.into_iter(), server_minor)?;
+        let run = validated.new_run.as_deref().or(record.run.as_ref().map(|run| &run.started));
+        let new_pods_time = run.map_or(Duration::ZERO, |run| run.policy.min_duration_for_new_pods(new_pods, effect));
+
         let startup_warning = startup::warning(options.verify_startup, &workload, target, pods).and_then(|warning| {
             if options.verify_startup.is_some() {
                 Some(warning)
@@ -111,6 +120,7 @@ impl Adoptable {
             validated,
             runs,
             new_pods,
+            new_pods_time,
             warnings,
             startup_gap: None,
             hazards: Vec::new(),

@@ -11,6 +11,7 @@ use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::journal::{RunTask, UnwellPods};
 use crate::core::record::run::outcome::StopReason;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::testing::containers;
 
@@ -56,6 +57,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         restarts: BTreeMap::new(),
         is_late: false,
         was_unwell: false,
+        effect: ResizeEffect::MayHarm,
     };
     let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
     let selected = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };

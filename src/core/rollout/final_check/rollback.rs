@@ -10,6 +10,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Sl
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage, most_frequent};
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::standing::is_part_deliberate;
 use crate::core::record::standing::within_limits;
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
@@ -209,6 +210,7 @@ pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodV
             is_from_adoption: false,
             is_late: true,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),
             restarts: restart_counts(pod),

@@ -7,7 +7,7 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::record::journal::{Record, Run, Stage};
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::startup::StartupCheck;
 
 /// Why resuming a workload's run, if it has one, cannot complete its rollout.

@@ -1,8 +1,11 @@
-//! Which steps wait for an analysis. With `Chosen::skips_middle_steps`, the first and the last are enough.
+//! Which steps wait for a pause or an analysis. With `Chosen::skips_middle_steps`, the first and the last are enough.
+
+use std::time::Duration;
 
 use super::reconciler::Rollout;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::PodDisposition;
+use crate::core::record::run::pause::ResizeEffect;
 
 impl Rollout {
     pub(super) fn later_step_adds_pods(&self, step: usize) -> bool {
@@ -13,6 +16,12 @@ impl Rollout {
 
     pub(super) fn has_added_pods(&self, step: usize) -> bool {
         self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step })
+    }
+
+    pub(super) fn pause_after(&self, step: usize) -> Duration {
+        let own = self.run.pods.values().filter(|recorded| recorded.disposition == PodDisposition::Selected { step });
+        let effect = ResizeEffect::of_all(own.map(|recorded| recorded.effect));
+        self.run.started.policy.pause.after(effect, self.is_analyzed(step) && !self.skips_analysis())
     }
 
     /// A middle step stands in for a first one that an evaluator has not passed, as when its pod is a standby.

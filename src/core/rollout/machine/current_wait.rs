@@ -22,7 +22,6 @@ pub(super) fn current_wait(
     observation: &Observation<'_>,
     blockers: &PatchBlockers,
 ) -> Option<WaitingOn> {
-    let policy = &rollout.run.started.policy;
     match (&rollout.process, &observation.outage) {
         (ProcessState::Finished(_), _) => return None,
         (_, Some((since, message))) => return Some(WaitingOn::api_server(message.clone(), *since)),
@@ -42,13 +41,14 @@ pub(super) fn current_wait(
     }
     let pod_wait = || most_urgent_wait(rollout, observation, blockers);
     match &rollout.run.stage {
-        Stage::Pausing { since, .. } => {
+        Stage::Pausing { since, step } => {
+            let length = rollout.pause_after(*step);
             // Disconnected time extends the pause, once this process tracks the stage in connected time.
             let (recorded_start, connected_start) = rollout.stage_start;
             let end = if recorded_start == *since {
-                observation.wall_time(connected_start + policy.pause.duration())
+                observation.wall_time(connected_start + length)
             } else {
-                after(*since, policy.pause.duration())
+                after(*since, length)
             };
             let pause = || Some(WaitingOn { reason: WaitReason::Pause, since: *since, until: Some(end) });
             // An expired pause lasts until every pod of the step is ready again.
@@ -62,7 +62,7 @@ pub(super) fn current_wait(
         }
         Stage::Persisting { since } if rollout.run.adoption.is_some() => match rollout.adopting.new_pods {
             NewPods::Step { pause_since: Some(since), .. } => {
-                Some(observation.waiting_on(WaitReason::Pause, since, Some(since + policy.pause.duration())))
+                Some(observation.waiting_on(WaitReason::Pause, since, Some(since + rollout.pause_after_new_pods())))
             }
             NewPods::Step { .. } | NewPods::Restoring { .. } => {
                 pod_wait().or_else(|| lost_patch_wait(rollout, observation)).or(Some(template_wait(rollout, *since)))

@@ -225,6 +225,7 @@ mod tests {
     use crate::core::model::workload::WorkloadKind;
     use crate::core::record::journal::RunStarted;
     use crate::core::record::run::cause::Cause;
+    use crate::core::record::run::pause::ResizeEffect;
     use crate::core::record::run::policy::Policy;
     use crate::core::rollout::observation::ObservedWorkload;
     use crate::core::rollout::wait_reason::WaitReason;
@@ -242,6 +243,7 @@ mod tests {
             is_from_adoption: false,
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
             name: "web-0".into(),
             baseline,
             restarts: BTreeMap::new(),

@@ -20,7 +20,7 @@ use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition,
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
-use crate::core::record::run::policy::Pause;
+use crate::core::record::run::pause::Pause;
 use crate::core::rollout::event::Event;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 
@@ -206,7 +206,7 @@ impl Rollout {
         }
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
-        let has_elapsed = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
+        let has_elapsed = out.deadlines.has_elapsed(pause_start, self.pause_after(step));
         let skips_pause = has_passed || !(self.has_added_pods(step) || self.owes_analysis(step));
         let is_over = skips_pause || has_elapsed;
         if !is_over || self.counts.ready < self.counts.selected {

@@ -17,6 +17,7 @@ use crate::core::record::journal::{
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::status::next_step::Next;
 use crate::core::testing;
 
@@ -37,7 +38,15 @@ fn pods_selected(baselines: &[(&str, usize)]) -> Entry {
     let indexes = baselines.iter().enumerate().flat_map(|(baseline, (_, pods))| (0..*pods).map(move |_| baseline));
     let pods = indexes.enumerate().map(|(n, baseline)| {
         let (uid, name) = (PodUid::new(&format!("uid-{n}")), format!("web-{n}").into());
-        SelectedPod { uid, name, baseline, restarts: BTreeMap::new(), is_late: false, was_unwell: false }
+        SelectedPod {
+            uid,
+            name,
+            baseline,
+            restarts: BTreeMap::new(),
+            is_late: false,
+            was_unwell: false,
+            effect: ResizeEffect::MayHarm,
+        }
     });
     let baselines = baselines.iter().map(|(resources, _)| testing::containers(&[("app", resources)])).collect();
     Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: pods.collect() }

@@ -406,7 +406,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             is_rollback,
             supersedes: run.started.supersedes,
             steps: run.started.policy.steps.shares().to_vec(),
-            min_step_duration: run.started.policy.min_step_duration(),
+            min_step_duration: run.started.policy.min_step_duration(plan.effect()),
             resumed_steps: run.steps.iter().map(|step| resumed_step(run, step)).collect(),
             eligible: plan.eligible().count(),
             ineligible: ineligible.collect(),

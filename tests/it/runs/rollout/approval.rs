@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kapr::core::base::exit::Exit;
 use kapr::core::record::journal::Append;
-use kapr::core::record::run::policy::{Pause, Policy};
+use kapr::core::record::run::pause::Pause;
+use kapr::core::record::run::policy::Policy;
 use kapr::core::rollout::run_result::RunResult;
 use kapr::core::status::state_name;
 use kapr::sandbox::{Behavior, SandboxConfig};

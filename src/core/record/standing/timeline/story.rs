@@ -13,6 +13,7 @@ use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::{Append, Entry, GIT_ORIGIN, Record, RunStarted, RunSummary, SelectedPod};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::Standing;
 use crate::core::rollout::undo::{RollbackScope, Undo};
@@ -159,7 +160,15 @@ impl Story {
             ..testing::run_started()
         };
         let PodView { uid, name, .. } = self.pod();
-        let pods = vec![SelectedPod { uid, name, baseline: 0, restarts: [].into(), is_late: false, was_unwell: false }];
+        let pods = vec![SelectedPod {
+            uid,
+            name,
+            baseline: 0,
+            restarts: [].into(),
+            is_late: false,
+            was_unwell: false,
+            effect: ResizeEffect::MayHarm,
+        }];
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![self.on_pod.clone()], pods };
         self.write(vec![Entry::RunStarted(Box::new(started)), selected]);
         self.resize(setting.clone());

@@ -13,6 +13,7 @@ use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::standing::raised;
 use crate::core::record::standing::{Lapse, LapseReason};
 use crate::core::rollout::machine::health::readiness;
@@ -72,9 +73,7 @@ impl Rollout {
         let resized = self.adoption_pods().filter(|(_, pod)| pod.is_selected_and_present()).count();
         let are_ready = self.adoption_pods().all(|(_, pod)| !pod.is_selected_and_present() || is_ready_at_target(pod));
         let pause_since = are_ready.then(|| pause_since.unwrap_or(now));
-        // As in the steps, a rollout does not pause again for pods that it picks up at its end.
-        let has_pause = self.is_adopt_command() && resized > 0;
-        let pause = if has_pause { self.run.started.policy.pause.duration() } else { Duration::ZERO };
+        let pause = if resized > 0 { self.pause_after_new_pods() } else { Duration::ZERO };
         if !pause_since.is_some_and(|since| out.deadlines.has_elapsed(since, pause)) {
             self.adopting.new_pods = NewPods::Step { since, pause_since, is_last };
             return Progress::Waiting;
@@ -94,6 +93,16 @@ impl Rollout {
         self.select_new_pods(&outdated[..count - resized], observation, out);
         self.adopting.new_pods = NewPods::Step { since: now, pause_since: None, is_last: count == total };
         Progress::Changed
+    }
+
+    /// As in the steps, a rollout does not pause again for pods that it picks up at its end.
+    pub(in crate::core::rollout::machine) fn pause_after_new_pods(&self) -> Duration {
+        if !self.is_adopt_command() {
+            return Duration::ZERO;
+        }
+
+        let effect = ResizeEffect::of_all(self.adoption_pods().map(|(uid, _)| self.run.pods[uid].effect));
+        self.run.started.policy.pause.after(effect, false)
     }
 
     /// Whether the process restores the new pods before it stops for this reason.

@@ -12,6 +12,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::record::journal::{Append, CompactedHistory, Generations, Record, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::outcome::{Conclusion, StopReason};
+use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
 use crate::core::rollout::effect::Effect;
 use crate::core::rollout::machine::{ReconcileOutput, reconcile};
@@ -38,6 +39,7 @@ fn validated_run(persist: Persist) -> Rollout {
         restarts: BTreeMap::new(),
         is_late: false,
         was_unwell: false,
+        effect: ResizeEffect::MayHarm,
     };
     let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
     let entries = vec![

@@ -22,6 +22,7 @@ use crate::core::model::recommendation::stable_hash::stable_order;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::record::journal::{Entry, PodDisposition, Run, SelectedPod};
+use crate::core::record::run::pause::ResizeEffect;
 
 /// The pod slots of a step.
 #[derive(Clone, Copy, Debug)]
@@ -90,8 +91,11 @@ pub(crate) fn selection_entry(
 ) -> Entry {
     let selected = uids.iter().filter_map(|uid| views.get(uid));
     let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
-    if let Entry::PodsSelected { pods, .. } = &mut entry {
+    if let Entry::PodsSelected { pods, baselines, .. } = &mut entry {
         for pod in pods {
+            // What only a superseded run has changed returns to the baseline.
+            let goal = baselines[pod.baseline].settings().chain(run.started.target.settings()).collect();
+            pod.effect = ResizeEffect::on(&views[&pod.uid], &goal);
             pod.was_unwell = !run.started.unwell_pods.are_skipped() && !views[&pod.uid].is_ready();
             // Creation times are in whole seconds.
             pod.is_late = views[&pod.uid].created_at.is_some_and(|at| at.as_second() > run.at.as_second());
@@ -121,6 +125,7 @@ pub(crate) fn entry_with_baselines<'a>(
             restarts,
             is_late: false,
             was_unwell: false,
+            effect: ResizeEffect::MayHarm,
         });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }

@@ -1,0 +1,42 @@
+//! A run waits only while something is being measured, and says for how long.
+
+use std::time::Duration;
+
+use rstest::rstest;
+use tokio::time::Instant;
+
+use super::Cluster;
+
+/// Four pods have a CPU limit of 400m, and the default steps resize 1, 2 and 4 of them.
+#[rstest]
+#[case::an_increase("limits.cpu=800m", 30)]
+#[case::a_decrease("limits.cpu=350m", 210)]
+#[case::both("limits.cpu=800m,limits.memory=512Mi", 210)]
+#[case::the_same_pause_by_a_flag("limits.cpu=800m --pause 1m", 210)]
+#[case::other_steps("limits.cpu=800m --steps 1,100%", 20)]
+#[tokio::test(start_paused = true)]
+async fn a_run_takes_as_long_as_its_plan_says(#[case] flags: &str, #[case] seconds: u64) {
+    let cluster = Cluster::web(4).await;
+    let planned = Duration::from_secs(seconds);
+    let (_, plan) = cluster.run(&format!("plan deployment/web --set {flags}")).await;
+    assert!(plan.stdout.contains(&format!("at least {}\n", humantime::format_duration(planned))), "{plan:?}");
+
+    let start = Instant::now();
+    let (exit_code, output) = cluster.run(&format!("rollout deployment/web --set {flags} --yes")).await;
+    assert_eq!(exit_code, 0, "{output:?}");
+    assert!((planned..planned + Duration::from_secs(15)).contains(&start.elapsed()), "{:?}", start.elapsed());
+}
+
+#[rstest]
+#[case::the_default("", false)]
+#[case::by_a_flag("--pause 1m", true)]
+#[tokio::test(start_paused = true)]
+async fn a_run_resumes_with_its_pauses(#[case] flags: &str, #[case] has_pauses: bool) {
+    let cluster = Cluster::web(4).await;
+    let rollout = format!("rollout deployment/web --set limits.cpu=800m --timeout 5s --yes {flags}");
+    assert_ne!(cluster.run(&rollout).await.0, 0);
+
+    let start = Instant::now();
+    let (exit_code, output) = cluster.run("resume deployment/web --yes").await;
+    assert_eq!((exit_code, start.elapsed() > Duration::from_mins(1)), (0, has_pauses), "{output:?}");
+}
