@@ -150,7 +150,7 @@ async fn an_explicit_action_also_applies_to_harm(#[case] action: &str, #[case] e
 #[tokio::test(start_paused = true)]
 async fn a_resumed_run_knows_whether_its_action_was_explicit(#[case] flag: &str, #[case] expected: u8) {
     let cluster = Cluster::web(1).await;
-    assert_eq!(cluster.run(&format!("{HARMFUL} --timeout 8m {flag}")).await.0, 5);
+    assert_eq!(cluster.run(&format!("{HARMFUL} --timeout 2m {flag}")).await.0, 5);
     assert_eq!(cluster.run("resume deployment/web --yes").await.0, expected);
 }
 

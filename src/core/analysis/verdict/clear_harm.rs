@@ -3,7 +3,7 @@
 //!
 //! Without a control group, as for a single replica or in the last step, the pods' own past is enough for throttling: if
 //! they were not throttled before, the lower limit is the cause, whatever their load does. No recording shows the same
-//! for memory pressure.
+//! for memory pressure. A user who has told kapr to hold or to continue without a control group keeps that choice.
 //!
 //! CPU pressure after a lower request is left to the full windows, because a busy neighbor on the canary's node causes
 //! it too. A limit acts on its own container alone.
@@ -14,7 +14,7 @@ use super::Verdict;
 use super::compare::Fails;
 use crate::core::analysis::evaluators::{cpu_throttling, memory_pressure};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
-use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::analysis::policy::{AnalysisPolicy, OnInconclusive};
 use crate::core::base::time::elapsed;
 
 /// By evaluator, the first early check that has shown the present harm.
@@ -55,8 +55,10 @@ fn is_clear(policy: &AnalysisPolicy, measurement: &Measurement) -> bool {
     let has_failed = !control.is_empty() && measurement.verdict() == Some(&Verdict::Fail);
     let has_past = canary.baseline.is_some() || canary.was_idle;
     let is_newly_throttled = evaluator == cpu_throttling::NAME && has_past && measurement.shows_harm();
+    let wants_rollback = policy.explicit_on_inconclusive().is_none_or(|action| action == OnInconclusive::Rollback);
+    let is_proven = has_failed || (is_newly_throttled && wants_rollback);
 
-    measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && (has_failed || is_newly_throttled)
+    measures_limit && policy.has_chosen(evaluator) && is_sooner && is_new && is_proven
 }
 
 /// The second window has settled what the lack of a control group left open.
