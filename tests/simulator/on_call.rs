@@ -75,7 +75,7 @@ async fn an_earlier_kill_sets_the_pace(#[case] flags: &str, #[case] minutes_ago:
 #[rstest]
 #[case::waiting_pod("waiting_pod", OLD_LIMIT, "", 10, 0)]
 #[case::canary_pod("canary_pod", "128Mi", "", 10, 8)]
-#[case::analyzed("analyzed_pod", "128Mi", "--analyze restarts", 1, 8)]
+#[case::analyzed("analyzed_pod", "128Mi", "--analyze restarts", 3, 8)]
 #[tokio::test(start_paused = true)]
 async fn a_kill_during_the_run_is_reported_and_lowers_nothing(
     #[case] name: &str,
@@ -86,9 +86,10 @@ async fn a_kill_during_the_run_is_reported_and_lowers_nothing(
 ) {
     let shop = Shop::new(10, 10).await;
     let kill = async {
-        sleep(Duration::from_secs(30)).await;
+        // The first step lasts for ten seconds.
+        sleep(Duration::from_secs(7)).await;
         shop.kill_one_with(killed_at);
-        sleep(Duration::from_secs(5)).await;
+        sleep(Duration::from_secs(2)).await;
         assert_eq!(shop.pods_with("128Mi").len(), resized_at_once);
     };
     let line = format!("rollout deployment/web --set limits.memory=128Mi {flags} --yes");

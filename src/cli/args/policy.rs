@@ -28,9 +28,7 @@ pub struct PolicyFlags {
     /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "SHARES")]
     pub steps: Option<Steps>,
-    /// Wait after each step, or manual [default: 1m]
-    ///
-    /// By default, a step without an analysis does not wait if it only raises values and restarts no container.
+    /// Wait after each step, or manual [default: 1m, or none for most increases]
     ///
     /// With manual, the run stops after each step but the last until you approve the next one: at the prompt on a
     /// terminal, otherwise with `resume` after exit code 9. --yes does not approve steps.

@@ -310,6 +310,7 @@ pub(crate) fn final_notes(result: &RunResult) -> Vec<String> {
         .chain(held)
         .chain(owner)
         .map(|note| format!("Warning: {}.", text::sanitize(&note)))
+        .chain(result.check_time.iter().map(|note| format!("Note: {note}.")))
         .collect()
 }
 

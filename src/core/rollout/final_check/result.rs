@@ -123,7 +123,6 @@ impl RunResult {
         }
         notes.extend(self.notes_of_final_check());
         notes.extend(self.remaining_edit.clone());
-        notes.extend(self.check_time.clone());
         notes
     }
 

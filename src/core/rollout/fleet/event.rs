@@ -369,6 +369,7 @@ impl WorkloadOutcome {
             },
         };
         let findings = result.contradiction.iter().map(ToString::to_string).chain(result.final_notes());
+        let findings = findings.chain(result.check_time.clone());
         let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
         let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
         let reason = parts.collect::<Vec<_>>().join("; ");

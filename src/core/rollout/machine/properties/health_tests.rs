@@ -210,6 +210,7 @@ fn resumed_with_agent(target: &str, restarting: &[&str]) -> FakeCluster {
     }
     let Entry::RunStarted(started) = &mut cluster.appends[0].entries[0] else { panic!("no run") };
     started.restarting = restarting.iter().copied().map(Box::from).collect();
+    started.policy.pause = Duration::from_mins(1).into();
     cluster.process = None;
     cluster.run_for(8);
     cluster.process = None;
