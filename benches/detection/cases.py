@@ -55,4 +55,6 @@ CASES = [
     change("generous CPU and memory limits", "billing", cpu=500, memory=512),
     *changes("requests at typical usage", "requests", ("catalog", (15, 32)), ("orders", (20, 48)), ("inventory", (10, 320)),
              ("gateway", (10, 8))),
+    *changes("tight CPU limit", "cpu", ("search", 60), ("reports", 70), ("proxy", 40), ("ledger", 30)),
+    *changes("generous CPU limit", "cpu", ("search", 300), ("reports", 350), ("proxy", 300), ("ledger", 600)),
 ]

@@ -87,4 +87,9 @@ WORKLOADS = {workload.name: workload for workload in [
     Workload("cache", REDIS, cache_traffic, "256Mi", speaks_http=False),
     Workload("gateway", NGINX.split(), web_traffic(heavy=0.04), "128Mi"),
     Workload("downloads", ["sh", "-c", f"{WRITE_DOWNLOADS} && exec {NGINX}"], download_traffic, "256Mi"),
+    Workload("search", NODE, web_traffic(heavy=0.06), "512Mi", metrics_port=9464),
+    Workload("reports", GUNICORN, web_traffic(heavy=0.05), "256Mi", environment={**PYTHON_ENVIRONMENT, "REPORT_MIB": 32},
+             metrics_port=PORT),
+    Workload("proxy", NGINX.split(), web_traffic(heavy=0.06), "128Mi"),
+    Workload("ledger", [*JAVA, "-Xmx256m", "-Dcache.mib=20", "-Dreport.mib=30", "Server"], web_traffic(heavy=0.05), "512Mi", "1"),
 ]}
