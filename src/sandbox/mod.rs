@@ -311,6 +311,12 @@ impl Sandbox {
         self.with_running_pod(namespace, pod, |state, uid| kubelet::faults::crash(state, uid, oom));
     }
 
+    /// Ends a pod's first regular container with exit code 1.
+    pub fn crash(&self, namespace: &str, pod: &str) {
+        let oom = false;
+        self.with_running_pod(namespace, pod, |state, uid| kubelet::faults::crash(state, uid, oom));
+    }
+
     /// Sets the result of the readiness probes of a pod's running containers.
     pub fn set_pod_ready(&self, namespace: &str, pod: &str, ready: bool) {
         self.with_running_pod(namespace, pod, |state, uid| kubelet::faults::set_ready(state, uid, ready));

@@ -1,6 +1,7 @@
 //! Whole commands with the default waits, on pods that a lower CPU limit throttles.
 
 mod blame;
+mod crashes;
 mod early;
 mod fleet;
 mod waits;

@@ -1,16 +1,12 @@
 //! The containers that are already restarting when a run starts. Pod status keeps only the last termination, so the run
 //! records them.
 //!
-//! A run that raises values and lowers none is rolled back for a restart or a crash loop, like any other. The same goes
-//! for an OOM kill, except at a memory limit that it raises. The values are not denied if each container that crashed
-//! meets one of these conditions:
+//! A container is already restarting if it has terminated in some pod of the workload in the 24 hours before the run. A
+//! restart for an earlier resize, or during a run that was denied, does not count.
 //!
-//! - The run does not change it.
-//! - It was already restarting: it had terminated in some pod of the workload in the 24 hours before the run. A restart
-//!   for an earlier resize, or during a run that was denied, does not count.
-//!
-//! The rule covers pod status, the `restarts` evaluator, the OOM kills that `memory-headroom` counts, and a failed
-//! startup check.
+//! A run that lowers no value of a pod is not rolled back for a further crash of such a container
+//! (`machine/health/unwell.rs`). If the container fails a startup check, the run is rolled back, but its values are not
+//! denied (`machine/health/raise.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -88,7 +88,7 @@ impl RunStarted {
     }
 
     pub(super) const fn note_unwell_pods(&mut self, any_remain: bool) {
-        if !self.unwell_pods.are_skipped() {
+        if any_remain || !self.unwell_pods.are_skipped() {
             self.unwell_pods = if any_remain { UnwellPods::NotCured } else { UnwellPods::Resized };
         }
     }

@@ -5,13 +5,14 @@
 //! 1. A finding has a fix.
 //! 2. A run is unfinished.
 //! 3. An undo is unfinished.
-//! 4. The last run has harmed the pods, or its values cannot be kept.
+//! 4. The last run has harmed the pods or has not helped them, or its values cannot be kept.
 //! 5. Another client has resized the pods.
 //! 6. The pods or the template lack values that stand.
 //!
 //! The cluster does not show what git has, so `commit` decides its own further steps.
 
 mod after_rollback;
+mod failed_raise;
 mod keeping;
 mod result;
 mod state;

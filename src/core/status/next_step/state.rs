@@ -104,6 +104,9 @@ impl<'a> CurrentState<'a> {
         if outcome.cause().is_some() {
             return self.after_rollback(run, outcome, facts);
         }
+        if let Some(next) = self.after_failed_raise(run) {
+            return next;
+        }
         if self.is_harmful(run) || !outcome.is_validated() || admission_objection(record, &self.standing).is_some() {
             return self.retreat(run);
         }

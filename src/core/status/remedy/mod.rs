@@ -184,9 +184,7 @@ impl<'a> Diagnosis<'a> {
     fn log_of_failure(&self, pod: &PodView, container: &str) -> Option<Remedy> {
         let view = pod.containers.get(container)?;
         view.last_termination().filter(|exit| (1..128).contains(&exit.exit_code))?;
-        let previous = if matches!(view.state, ContainerState::Running { .. }) { " --previous" } else { "" };
-        let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(&self.workload.reference.namespace);
-        Some(Remedy::Inspect(logs.with_flags(&format!(" -c {container}{previous}"))))
+        Some(Remedy::Inspect(log_of_last_exit(pod, container, &self.workload.reference.namespace)))
     }
 
     /// The CPU limit of a container that may be too slow to answer its probe. Its usage shows that only while it runs.
@@ -381,6 +379,13 @@ impl<'a> Diagnosis<'a> {
         let flags = format!(" --subresource resize -p '{}'", json!({"spec": spec}));
         Some(Remedy::RaisePodLimit(patch.in_namespace(&self.workload.reference.namespace).with_flags(&flags)))
     }
+}
+
+pub(super) fn log_of_last_exit(pod: &PodView, container: &str, namespace: &str) -> Suggestion {
+    let state = pod.containers.get(container).map(|view| &view.state);
+    let previous = if matches!(state, Some(ContainerState::Running { .. })) { " --previous" } else { "" };
+    let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(namespace);
+    logs.with_flags(&format!(" -c {container}{previous}"))
 }
 
 fn free_room(node: &NodeCapacity, key: ResourceKey) -> Option<u64> {

@@ -139,11 +139,13 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Progress {
-        if self.counts.unavailable == 0 || !self.run.started.is_outgrown() {
+        let has_given_up = self.run.started.is_outgrown() || self.counts.uncured > 0;
+        if self.counts.unavailable == 0 || !has_given_up {
             return Progress::Continue;
         }
         let timeout = self.run.started.policy.resize_timeout;
-        let mut down = self.pods.values().filter(|pod| pod.observed.has_outgrown && pod.unavailable);
+        let hopeless = self.pods.values().filter(|pod| pod.observed.has_outgrown || pod.observed.stays_unwell);
+        let mut down = hopeless.filter(|pod| pod.unavailable);
         if !down.any(|pod| out.deadlines.has_elapsed(pod.since, timeout)) {
             return Progress::Continue;
         }
@@ -171,8 +173,7 @@ impl Rollout {
 
     /// A kill at the new limit explains whatever harm the metrics would show.
     pub(crate) fn skips_analysis(&self) -> bool {
-        let has_no_healthy_pod = self.counts.selected > 0 && self.uncured_pods().len() == self.counts.selected;
-        self.run.started.is_urgent() || self.run.started.is_outgrown() || has_no_healthy_pod
+        self.run.started.is_urgent() || self.run.started.is_outgrown() || self.has_no_healthy_pod()
     }
 
     /// Rolls back, unless the analysis has failed for child processes that were OOM-killed at a raised limit.

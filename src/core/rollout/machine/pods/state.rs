@@ -85,6 +85,8 @@ pub(crate) struct PodFacts {
     pub is_recovering: bool,
     /// The run no longer waits for that.
     pub stays_unwell: bool,
+    /// It was ready before its raise, and a container that was already restarting has stopped again.
+    pub has_crashed_again: bool,
     pub spec: SpecMatches,
 }
 

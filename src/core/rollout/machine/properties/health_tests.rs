@@ -218,7 +218,6 @@ fn resumed_with_agent(target: &str, restarting: &[&str]) -> FakeCluster {
 }
 
 #[rstest]
-#[case::already_restarting("requests.cpu=200m", &["app"], &["app"], false)]
 #[case::unchanged_container("requests.cpu=200m", &[], &["agent"], false)]
 #[case::first_crash("requests.cpu=200m", &["agent"], &["app"], true)]
 #[case::first_crash_behind_another("requests.cpu=200m", &["agent"], &["agent", "app"], true)]
@@ -240,6 +239,17 @@ fn a_raise_is_denied_only_if_a_raised_container_begins_to_crash(
     cluster.update(is_patched, restart);
     assert_eq!(cluster.failure().unwrap().denies_revision(), is_denied);
     assert_eq!(cluster.record().compacted.denied.len(), usize::from(is_denied));
+}
+
+#[rstest]
+fn a_container_that_was_already_restarting_keeps_its_raise(
+    #[values(restart, oom_kill, back_off)] crash: fn(&mut ContainerView),
+) {
+    let mut cluster = resumed_with_agent("requests.cpu=200m", &["app"]);
+    cluster.update(is_patched, crash);
+    cluster.run_for(1);
+    cluster.update(is_patched, restart);
+    assert_eq!(cluster.failure(), None);
 }
 
 fn failed_analysis(evaluator: &str, killed: &[&str]) -> Cause {

@@ -49,11 +49,17 @@ pub(crate) fn reconcile_pod(
     };
     let mut pod = reconciler.with_current_goal(recorded, previous);
     let was_node_unready = pod.observed.is_node_unready;
+    let earlier_restarts = pod.observed.restarts;
     if let Some(view) = view {
         pod.needs_restart = causes_restart(reconciler.run, recorded, view);
         let stays_unwell = pod.observed.stays_unwell && !view.is_ready();
         pod.observed = PodFacts { stays_unwell, ..reconciler.observe(Some(recorded), view) };
         pod.node.clone_from(&view.node);
+    }
+    // A quick restart may never show as a loss of readiness.
+    let has_just_crashed = pod.observed.has_crashed_again && pod.observed.restarts > earlier_restarts;
+    if has_just_crashed && pod.goal == PodGoal::Target && matches!(pod.progress, PodProgress::AtTarget { .. }) {
+        pod.progress = PodProgress::AtTarget { ready_since: None, awaiting_ready_since: Some(reconciler.now) };
     }
     let progress = reconciler.observed_progress(recorded, view, &pod);
     if !progress.is_same_state(&pod.progress) {
@@ -72,7 +78,7 @@ pub(crate) fn reconcile_pod(
     }
     let was_ready = matches!(pod.progress, PodProgress::AtTarget { ready_since: Some(_), .. });
     let is_unready = matches!(progress, PodProgress::AtTarget { ready_since: None, .. });
-    if was_ready && is_unready && !recorded.was_unwell && view.and_then(readiness::unready_container).is_some() {
+    if was_ready && is_unready && !is_unwell(recorded, &pod) && view.and_then(readiness::unready_container).is_some() {
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
     pod.progress = progress;
@@ -182,6 +188,7 @@ impl PodReconciler<'_> {
             restarted_early: false,
             is_recovering: false,
             stays_unwell: false,
+            has_crashed_again: recorded.is_some_and(|recorded| unwell::has_crashed_again(self.run, recorded, view)),
             has_outgrown: self.run.started.oom_kills_of(&view.uid).iter().any(|kill| kill.is_at_new_limit),
             spec,
         }
@@ -309,7 +316,7 @@ impl PodReconciler<'_> {
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
         // A container that these values cannot keep running has them even while it is stopped.
         let is_oom_recovery = recovery::is_recovering(self.run, recorded, view);
-        let was_crash_looping = if is_oom_recovery { pod.goal == PodGoal::Baseline } else { recorded.was_unwell };
+        let was_crash_looping = if is_oom_recovery { pod.goal == PodGoal::Baseline } else { is_unwell(recorded, pod) };
         let has_values = (was_crash_looping || pod.observed.has_outgrown) && resize::kubelet_reports(view, &desired);
         if state == ResizeState::Applied || has_values || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
@@ -343,9 +350,10 @@ impl PodReconciler<'_> {
 
     /// Sets `unavailable` and the pod's next deadline.
     fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
+        let was_down_anyway = pod.observed.stays_unwell && !pod.observed.has_crashed_again;
         pod.unavailable = pod.needs_restart
             && !pod.observed.is_node_unready
-            && !pod.observed.stays_unwell
+            && !was_down_anyway
             && self.is_unavailable(&pod, &mut deadlines);
         pod.deadline = deadlines.next();
         pod
@@ -375,6 +383,11 @@ impl PodReconciler<'_> {
             PodProgress::DoesNotFit { .. } | PodProgress::Gone(_) => false,
         }
     }
+}
+
+/// Whether the pod has trouble from before its raise.
+const fn is_unwell(recorded: &RecordedPod, pod: &TrackedRunPod) -> bool {
+    recorded.was_unwell || pod.observed.has_crashed_again
 }
 
 /// Whether the pod is only temporarily ineligible, for example while starting.

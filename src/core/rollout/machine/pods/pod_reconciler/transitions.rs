@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{MIN_READY_AFTER_RESTART, PodReconciler};
+use super::{MIN_READY_AFTER_RESTART, PodReconciler, is_unwell};
 use crate::core::base::time::{ConnectedInstant, Deadlines};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::pod_health;
@@ -106,11 +106,11 @@ impl PodReconciler<'_> {
             pod.losses.at_target = 0;
         }
 
-        if recorded.was_unwell && !pod.observed.has_outgrown && unwell::keeps_crashing(recorded, view, &expected) {
+        if is_unwell(recorded, pod) && !pod.observed.has_outgrown && unwell::keeps_crashing(recorded, view, &expected) {
             pod.observed.stays_unwell = true;
         }
 
-        let failure = failures.into_iter().find(|unhealthy| !unwell::is_as_before(recorded, unhealthy))?;
+        let failure = failures.into_iter().find(|unhealthy| !unwell::is_as_before(self.run, recorded, unhealthy))?;
         let cause = recovery::cause(self.run, recorded, view, failure, self.server_minor);
         // A node that reboots restarts every container.
         if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
@@ -146,17 +146,19 @@ impl PodReconciler<'_> {
         if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
             return self.does_not_fit(PodState::Infeasible, (**cause).clone());
         }
+        let is_unwell = is_unwell(recorded, pod);
         if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
             && let Some(since) = *awaiting_ready_since
         {
-            let is_recovering = recorded.was_unwell || recovery::is_recovering(self.run, recorded, view);
-            let min_ready =
-                if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
+            let is_recovering = is_unwell || recovery::is_recovering(self.run, recorded, view);
+            let after_restart = if is_recovering { MIN_READY_AFTER_RESTART } else { Duration::ZERO };
+            let to_outlive = unwell::time_to_outlive(self.run, recorded, view, self.wall_now);
+            let min_ready = policy.min_ready.max(after_restart).max(to_outlive);
             let has_stayed_ready = ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready));
             if has_stayed_ready || pod.observed.has_outgrown || pod.observed.stays_unwell {
                 *awaiting_ready_since = None;
             } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
-                if !recorded.was_unwell {
+                if !is_unwell {
                     let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
                     return PodTransition::failed(PodState::Applied, cause);
                 }
@@ -166,7 +168,8 @@ impl PodReconciler<'_> {
         }
 
         let has_settled = matches!(pod.progress, PodProgress::AtTarget { awaiting_ready_since: None, .. });
-        pod.observed.is_recovering = recorded.was_unwell && (!has_settled || pod.observed.stays_unwell);
+        let has_not_recovered = recorded.was_unwell && (!has_settled || pod.observed.stays_unwell);
+        pod.observed.is_recovering = has_not_recovered || pod.observed.has_crashed_again;
         PodTransition::Unchanged
     }
 

@@ -1,0 +1,80 @@
+//! A raise for a container that keeps exiting, as a JVM does whose heap is too small.
+
+use std::time::Duration;
+
+use rstest::rstest;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::Cluster;
+use crate::command_line::{items, text};
+use crate::environment::NAMESPACE;
+
+const LIFE: Duration = Duration::from_secs(25);
+
+impl Cluster {
+    fn first_pod(&self) -> Value {
+        self.sandbox.view().list("pods", NAMESPACE)[0].clone()
+    }
+
+    /// Ends this many processes of the first pod, each after its [`LIFE`].
+    async fn crash(&self, processes: usize) {
+        for _ in 0..processes {
+            while self.first_pod()["status"]["containerStatuses"][0]["ready"] != true {
+                sleep(Duration::from_secs(1)).await;
+            }
+            sleep(LIFE).await;
+            self.sandbox.crash(NAMESPACE, text(&self.first_pod()["metadata"]["name"]));
+        }
+    }
+
+    /// Its first pod has exited twice, and has just started again.
+    async fn restarting(replicas: usize) -> Self {
+        let cluster = Self::web(replicas).await;
+        cluster.crash(2).await;
+        sleep(Duration::from_secs(12)).await;
+        cluster
+    }
+}
+
+/// The first of the `exits` is that of the process from before the resize.
+#[rstest]
+#[case::the_raise_helps_at_once(1, "limits.memory=2Gi", 0, 0, "2Gi")]
+#[case::the_old_process_exits(1, "limits.memory=2Gi", 1, 0, "2Gi")]
+#[case::the_new_process_exits_too(1, "limits.memory=2Gi", 2, 8, "2Gi")]
+#[case::in_a_canary_step(1, "limits.memory=2Gi --steps 1", 2, 8, "2Gi")]
+#[case::under_an_analysis(1, "limits.memory=2Gi --analyze auto", 1, 0, "2Gi")]
+#[case::beside_healthy_pods(4, "limits.memory=2Gi --pause 1m", 1, 0, "2Gi")]
+#[case::beside_a_decrease(1, "limits.memory=2Gi,limits.cpu=350m", 1, 3, "1Gi")]
+#[tokio::test(start_paused = true)]
+async fn only_a_process_that_started_with_the_raise_is_judged(
+    #[case] replicas: usize,
+    #[case] flags: &str,
+    #[case] exits: usize,
+    #[case] expected: u8,
+    #[case] limit: &str,
+) {
+    let cluster = Cluster::restarting(replicas).await;
+    let line = format!("rollout deployment/web --set {flags} --yes -o json");
+    let ((exit_code, output), ()) = tokio::join!(cluster.run(&line), cluster.crash(exits));
+
+    assert_eq!(exit_code, expected, "{output:?}");
+    assert_eq!(cluster.first_pod()["spec"]["containers"][0]["resources"]["limits"]["memory"], limit);
+    let result = serde_json::from_str::<Value>(output.stdout.lines().last().unwrap()).unwrap();
+    let next = items(&result["next"]).iter().map(text).collect::<Vec<_>>();
+    assert_eq!(next[0].starts_with("kubectl logs"), expected == 8, "{result}");
+    if expected == 8 {
+        let keep = format!("{} --yes", next[1].trim_start_matches("kubectl kapr "));
+        assert_eq!((keep.split(' ').next(), cluster.run(&keep).await.0), (Some("adopt"), 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_has_recovered_delays_no_raise() {
+    let cluster = Cluster::restarting(1).await;
+    sleep(Duration::from_hours(1)).await;
+
+    let start = Instant::now();
+    let (exit_code, output) = cluster.run("rollout deployment/web --set limits.memory=2Gi --yes").await;
+    assert!(exit_code == 0 && start.elapsed() < LIFE, "{:?}: {output:?}", start.elapsed());
+}
