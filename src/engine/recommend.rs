@@ -148,7 +148,22 @@ impl PreflightRunner<'_> {
         Some(self.changed_workload(&stored.record, workload, &pods).await)
     }
 
+    /// If a quota has no room for a doubled CPU limit, the limit rises by the margin instead.
     pub async fn recommend(
+        &self,
+        candidate: &Candidate,
+        usage: &WorkloadUsage,
+        regressed: &[CheckedCut],
+        options: Options,
+    ) -> Result<WorkloadRecommendation, PreflightFailure> {
+        let first = self.recommend_with(candidate, usage, regressed, options).await?;
+        if !first.may_fit_with_margin() {
+            return Ok(first);
+        }
+        self.recommend_with(candidate, usage, regressed, Options { keeps_limit_margin: true, ..options }).await
+    }
+
+    async fn recommend_with(
         &self,
         candidate: &Candidate,
         usage: &WorkloadUsage,

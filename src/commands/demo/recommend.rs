@@ -28,7 +28,6 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let args = RecommendArgs {
         history: Duration::from_hours(14 * 24),
         request_margin: margins.request,
-        limit_margin: margins.limit,
         cpu_percentile: DEFAULT_PERCENTILE,
         memory_percentile: DEFAULT_PERCENTILE,
         ..RecommendArgs::default()

@@ -62,9 +62,9 @@ pub struct RecommendArgs {
     /// Headroom above steady usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().request, value_parser = parse_percent)]
     pub request_margin: u32,
-    /// Headroom above peak usage
-    #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
-    pub limit_margin: u32,
+    /// Headroom above peak usage, and above a throttled CPU limit; by default it is 25, and a limit that is still throttled is doubled
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    pub limit_margin: Option<u32>,
     /// The percentile of CPU usage that a request covers, from 50 to 100
     #[arg(long, value_name = "N", default_value_t = DEFAULT_PERCENTILE, value_parser = parse_percentile)]
     pub cpu_percentile: u8,
@@ -87,9 +87,11 @@ pub struct RecommendArgs {
 }
 
 impl RecommendArgs {
-    const fn options(&self) -> Options {
+    fn options(&self) -> Options {
+        let limit = self.limit_margin.unwrap_or(Margins::default().limit);
         Options {
-            margins: Margins { request: self.request_margin, limit: self.limit_margin },
+            margins: Margins { request: self.request_margin, limit },
+            keeps_limit_margin: self.limit_margin.is_some(),
             percentiles: Percentiles { cpu: self.cpu_percentile, memory: self.memory_percentile },
             lower_limits: self.lower_limits,
             overcommit_memory: self.overcommit_memory,
@@ -113,12 +115,12 @@ impl RecommendArgs {
 
     /// Those of the repeated arguments that select no workloads.
     fn sizing_flags(&self) -> String {
-        let Margins { request, limit } = Margins::default();
+        let request = Margins::default().request;
         let flags = [
             (parse_history(DEFAULT_HISTORY) != Ok(self.history))
                 .then(|| format!("--history={}h", self.history.as_secs() / 3600)),
             (self.request_margin != request).then(|| format!("--request-margin={}", self.request_margin)),
-            (self.limit_margin != limit).then(|| format!("--limit-margin={}", self.limit_margin)),
+            self.limit_margin.map(|percent| format!("--limit-margin={percent}")),
             (self.cpu_percentile != DEFAULT_PERCENTILE).then(|| format!("--cpu-percentile={}", self.cpu_percentile)),
             (self.memory_percentile != DEFAULT_PERCENTILE)
                 .then(|| format!("--memory-percentile={}", self.memory_percentile)),

@@ -31,6 +31,7 @@ pub(crate) mod safety;
 mod selection;
 pub(crate) mod start_decision;
 pub mod startup;
+pub(crate) mod throttle_raise;
 mod usage;
 pub(crate) mod warnings;
 

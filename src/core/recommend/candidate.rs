@@ -206,7 +206,8 @@ impl Candidate {
         let request = settings.request_margin.unwrap_or(flags.margins.request);
         let limit = settings.limit_margin.unwrap_or(flags.margins.limit);
         let percentiles = self.annotations.percentiles(flags.percentiles);
-        Options { margins: Margins { request, limit }, percentiles, ..flags }
+        let keeps_limit_margin = flags.keeps_limit_margin || settings.limit_margin.is_some();
+        Options { margins: Margins { request, limit }, keeps_limit_margin, percentiles, ..flags }
     }
 
     /// The figures that the sizing rules need. `has_charts` adds those for the usage charts.

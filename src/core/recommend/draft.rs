@@ -17,7 +17,7 @@ use crate::core::analysis::source::coverage::Coverage;
 use crate::core::analysis::usage::{UsageSummary, WorkloadUsage};
 use crate::core::model::pod::mesh::Mesh;
 use crate::core::model::pod::{ContainerTermination, ContainerView};
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, format_set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::model::workload::WorkloadKind;
@@ -42,6 +42,7 @@ struct Context {
     span: Duration,
     holds: Vec<HeldValue>,
     before_increases: ContainerResources,
+    last_raised: Vec<Slot>,
     unused_reason: Option<&'static str>,
 }
 
@@ -226,6 +227,7 @@ impl Candidate {
         Context {
             holds: past_runs::holds(&timelines, &workload.reference, constraints.now),
             before_increases: past_runs::before_recent_increases(&timelines, constraints.now),
+            last_raised: past_runs::last_raised(&timelines),
             ..context
         }
     }
@@ -270,6 +272,9 @@ impl Candidate {
             saturated: Vec::new(),
             loses_pods: false,
             before_increases: context.before_increases.get(name).copied().unwrap_or_default(),
+            has_raised_cpu_limit: context
+                .last_raised
+                .contains(&Slot { container: name.to_owned(), key: ResourceKey::LimitsCpu }),
             utilization_targets: targets.filter(|(_, target)| target.applies_to(name)).collect(),
             average_value_floors: Vec::new(),
             pods: u64::try_from(self.pods.len().max(1)).unwrap_or(u64::MAX),

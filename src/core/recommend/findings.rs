@@ -18,6 +18,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::suggestion::{Hint, hint};
+use crate::core::preflight::throttle_raise::REMOVAL_ADVICE;
 
 /// A start is worth a note if it uses twice the request, and at least this many millicores more.
 const MIN_STARTUP_EXCESS: u64 = 100;
@@ -177,10 +178,18 @@ impl Sizing<'_> {
         notes.extend(
             NoteKind::PartialData.notes(self.usable_data_note().map(|note| format!("container {name} {note}"))),
         );
+        if self.has_outlasted_raise() {
+            notes.push(NoteKind::Risk.note(format!("container {name}: {REMOVAL_ADVICE}")));
+        }
         notes.extend(NoteKind::FailedCut.notes(self.failed_cut_notes(name)));
         notes
             .extend(NoteKind::SlowStart.notes(self.startup_note(after).map(|note| format!("container {name} {note}"))));
         notes
+    }
+
+    fn has_outlasted_raise(&self) -> bool {
+        let is_at_current_limit = self.usage.throttled_limit >= self.current.get(ResourceKey::LimitsCpu);
+        self.has_raised_cpu_limit && self.usage.is_throttled_now() && is_at_current_limit
     }
 
     /// Why the heap keeps a memory limit that would otherwise be lowered.

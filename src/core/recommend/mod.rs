@@ -57,6 +57,8 @@ use crate::core::status::followup::CheckedCut;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     pub margins: Margins,
+    /// A throttled CPU limit rises by the margin too, and is not doubled.
+    pub keeps_limit_margin: bool,
     pub percentiles: Percentiles,
     /// Also lower limits.
     pub lower_limits: bool,
@@ -86,6 +88,8 @@ mod balance_tests;
 mod properties;
 #[cfg(test)]
 mod proportion_tests;
+#[cfg(test)]
+mod raise_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -59,6 +59,15 @@ pub(super) fn before_recent_increases(timelines: &ValueTimelines, now: Timestamp
     earlier.collect()
 }
 
+/// The slots whose last change was an increase.
+pub(super) fn last_raised(timelines: &ValueTimelines) -> Vec<Slot> {
+    let raised = timelines.iter().filter(|timeline| {
+        let before = timeline.periods.last().and_then(|period| period.before);
+        before.is_some_and(|before| Some(before) < timeline.amount())
+    });
+    raised.map(|timeline| timeline.slot.clone()).collect()
+}
+
 fn reason(until: Option<Timestamp>, event: &str) -> String {
     match until {
         Some(until) => format!("not lowered until {}: {event}", until.strftime("%Y-%m-%d")),

@@ -93,6 +93,7 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
     let options = (margins, any::<[bool; 2]>()).prop_map(|(margins, [lower_limits, overcommit_memory])| Options {
         percentiles: crate::core::model::team_settings::percentiles::Percentiles::default(),
         margins,
+        keeps_limit_margin: false,
         lower_limits,
         overcommit_memory,
     });

@@ -195,6 +195,12 @@ impl WorkloadRecommendation {
         matches!(self.skipped, Some(SkipReason::Ignored(_)))
     }
 
+    /// Whether preflight has refused it, and a smaller step for a throttled limit may pass.
+    pub(crate) fn may_fit_with_margin(&self) -> bool {
+        let is_refused = matches!(self.skipped, Some(SkipReason::Preflight(_) | SkipReason::LimitRange(_)));
+        is_refused && self.containers.iter().any(|container| container.usage.is_throttled_now())
+    }
+
     /// Whether a heap setting or a memory-backed volume could change the result: a memory value is lowered or added,
     /// an alternative would lower one, or cache is left out.
     pub(crate) fn depends_on_manifests(&self) -> bool {

@@ -78,6 +78,8 @@ pub(super) struct Sizing<'a> {
     pub loses_pods: bool,
     /// The earlier amount of each value that was raised in the last days.
     pub before_increases: Resources,
+    /// The last change of the CPU limit was an increase.
+    pub has_raised_cpu_limit: bool,
     /// The utilization targets that measure the container.
     pub utilization_targets: Vec<(&'a Hpa, &'a UtilizationTarget)>,
     /// What `AverageValue` targets need of its requests and limits.

@@ -20,6 +20,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::model::team_settings::Maximums;
 use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::runtime::{Heap, safe_limit};
+use crate::core::preflight::throttle_raise::{Throttling, limit_after_throttling};
 
 /// The value below which nothing is lowered. Idle usage says little about what a process needs to start or to serve a
 /// request.
@@ -71,8 +72,10 @@ impl Sizing<'_> {
             && let Some(limit) = starvation.limit
         {
             let label = format!("{} at", starvation.label);
-            // The pods that have replaced a killed one get by with this limit, so the margin is enough.
-            let raise = if key.is_cpu() || !self.has_killed_pod {
+            let raise = if key.is_cpu() {
+                self.after_throttling(&label, limit)
+            } else if !self.has_killed_pod {
+                // The pods that have replaced a killed one get by with this limit, so the margin is enough.
                 Proposal::with_margin(key, &label, limit, self.options.margins.limit)
             } else {
                 let mut cuts = self.regressed.iter().map(|value| &value.cut);
@@ -101,6 +104,20 @@ impl Sizing<'_> {
         }
         bounds.extend(max.map(|max| Bound::maximum(Proposal::new(max.max(current), "the LimitRange's maximum"))));
         bounds
+    }
+
+    /// The margin is enough for throttling that has ended. A Guaranteed pod would reserve what a larger step adds.
+    fn after_throttling(&self, label: &str, limit: u64) -> Proposal {
+        let key = ResourceKey::LimitsCpu;
+        let doubles = self.usage.is_throttled_now() && !self.is_guaranteed && !self.options.keeps_limit_margin;
+        let margin = (!doubles).then_some(self.options.margins.limit);
+        let amount = limit_after_throttling(Throttling { limit, margin, ..Throttling::default() });
+
+        let at = format!("{label} {}", key.display(limit));
+        match margin {
+            Some(percent) => Proposal::rounded(key, amount, format!("{at} + {percent}%")),
+            None => Proposal::new(amount, format!("{at}, also in the last hour: doubled")),
+        }
     }
 
     /// A DaemonSet's request must fit on every node, so only the usage of its typical pod raises it.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
+use crate::core::preflight::throttle_raise::REMOVAL_ADVICE;
 use crate::core::status::Status;
 use crate::core::status::remedy::Remedy;
 use crate::core::status::trouble::{Trouble, TroubleCause, TroubleKind};
@@ -35,6 +36,9 @@ pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
     page.line(&text::sanitize(&remedy_heading(status, remedy)));
     for command in remedy.commands() {
         page.line(&format!("  {}", text::sanitize(&flags.show(command.clone()))));
+    }
+    if remedy.raise().is_some_and(|raise| raise.follows_failed_raise) {
+        page.line(&format!("Note: {REMOVAL_ADVICE}."));
     }
 }
 

@@ -171,7 +171,8 @@ pub struct UsageSummary {
     pub needed_memory_now: Option<u64>,
     /// The share of CFS periods that were throttled: the level of the pods' 95th percentiles.
     pub throttled_percent: Option<u64>,
-    /// The highest share of a pod in the last hour. Measured only where the limit could be lowered.
+    /// The highest share of a pod in the last hour. Measured only where the limit could be lowered, and for heavy
+    /// throttling.
     #[serde(skip)]
     pub throttled_percent_now: Option<u64>,
     #[serde(skip)]
@@ -207,6 +208,11 @@ impl UsageSummary {
 
     pub(crate) fn is_heavily_throttled(&self) -> bool {
         self.throttled_percent >= Some(HEAVY_THROTTLING)
+    }
+
+    /// Whether heavy throttling has gone on into the last hour.
+    pub(crate) fn is_throttled_now(&self) -> bool {
+        self.is_heavily_throttled() && self.throttled_percent_now >= Some(HEAVY_THROTTLING)
     }
 
     pub fn was_oom_killed(&self) -> bool {

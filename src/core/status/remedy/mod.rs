@@ -20,6 +20,7 @@ use crate::core::preflight::oom_raise::{limit_after_kill, limit_for_heaps};
 use crate::core::preflight::operator::operator_managed_error;
 use crate::core::preflight::plan::plan;
 use crate::core::preflight::runtime::Heap;
+use crate::core::preflight::throttle_raise::{Throttling, limit_after_throttling};
 use crate::core::record::evidence::oom::with_limit;
 use crate::core::record::journal::Record;
 use crate::core::record::run::cause::Cause;
@@ -68,6 +69,8 @@ pub(crate) enum Remedy {
 pub(crate) struct Raise {
     pub values: ContainerResources,
     command: Suggestion,
+    /// A container is throttled at the CPU limit to which the last run has raised it.
+    pub follows_failed_raise: bool,
 }
 
 /// What is read only for a finding, or for a certain next step.
@@ -240,7 +243,11 @@ impl<'a> Diagnosis<'a> {
         }
         let lacks_room = self.lacks_room(&values);
         if command.verb == Verb::Rollout && !lacks_room && !is_cut_spreading && self.can_resize(&values) {
-            return Some(Remedy::RaiseLimit(Raise { values, command }));
+            return Some(Remedy::RaiseLimit(Raise {
+                values,
+                command,
+                follows_failed_raise: self.has_outlasted_raise(),
+            }));
         }
 
         // Only a pod shows the template's init containers.
@@ -265,12 +272,13 @@ impl<'a> Diagnosis<'a> {
         // A resize cannot take an added limit away.
         let before_cut = trouble.cut.as_ref().and_then(|cut| cut.old);
         let amount = if reached.slot.key.is_cpu() {
-            let next = match self.last_increase(&reached) {
-                Some(tried) if is_for_probe && tried >= AMPLE_CPU => return None,
-                Some(tried) => tried.saturating_mul(4),
-                None => reached.amount.saturating_mul(2),
-            };
-            before_cut.unwrap_or(if is_for_probe { next.min(AMPLE_CPU) } else { next })
+            let failed_raise = self.last_increase(&reached);
+            if is_for_probe && failed_raise >= Some(AMPLE_CPU) {
+                return None;
+            }
+            let next =
+                limit_after_throttling(Throttling { limit: reached.amount, before_cut, failed_raise, margin: None });
+            if is_for_probe && before_cut.is_none() { next.min(AMPLE_CPU) } else { next }
         } else {
             limit_after_kill(reached.amount, before_cut, self.heaps(&reached.slot.container))
         };
@@ -284,6 +292,11 @@ impl<'a> Diagnosis<'a> {
         let tried = run.started.target.amount(&limit.slot).filter(|tried| *tried >= limit.amount)?;
         let baselines = run.distinct_baselines();
         baselines.iter().any(|before| before.amount(&limit.slot).is_some_and(|old| old < tried)).then_some(tried)
+    }
+
+    fn has_outlasted_raise(&self) -> bool {
+        let mut reached = self.troubles.iter().filter_map(|trouble| trouble.kind.reached_limit());
+        reached.any(|limit| limit.slot.key.is_cpu() && self.last_increase(&limit) == Some(limit.amount))
     }
 
     /// The highest limit that a container may have.
@@ -352,7 +365,7 @@ impl<'a> Diagnosis<'a> {
             && !self.lacks_room(&values);
         works.then(|| {
             let command = command("rollout", &self.workload.reference).with_flags(&format_set_flags(&values));
-            Remedy::AddHeadroom(Raise { values, command })
+            Remedy::AddHeadroom(Raise { values, command, follows_failed_raise: false })
         })
     }
 

@@ -38,6 +38,7 @@ pub(super) fn measure(reading: &Reading<'_>, presence: &Presence<'_>, starts: &S
     if summary.is_heavily_throttled() {
         let limits = UsageQuery::ThrottledLimit { interval };
         summary.throttled_limit = reading.highest(limits, period.range(), MILLICORES_PER_CORE);
+        summary.throttled_percent_now = in_last_hour(reading);
     }
     if summary.is_heavily_throttled() && starts.pattern == StartPattern::Frequent {
         let shares = starts.lives.at_age(&throttled_share(reading, starts.lives, STEP), STARTUP);
