@@ -19,7 +19,7 @@ use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Runtime, UnknownSource};
+use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Origin, Runtime, UnknownSource};
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::journal::Denial;
 use crate::core::record::run::cause::Cause;
@@ -46,7 +46,14 @@ pub(super) struct Fixture {
 }
 
 fn jvm_heap(max: MaxHeap) -> Heap {
-    Heap { runtime: Some(Runtime::Jvm), setting: "-Xmx", variable: None, max, may_be_larger: false }
+    Heap {
+        runtime: Some(Runtime::Jvm),
+        setting: "-Xmx",
+        variable: None,
+        max,
+        may_be_larger: false,
+        origin: Origin::default(),
+    }
 }
 
 pub(super) fn usage() -> UsageSummary {

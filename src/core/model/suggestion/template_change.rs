@@ -10,7 +10,7 @@ use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct TemplateChange {
+pub struct TemplateChange {
     values: ContainerResources,
     /// Where to edit them, if `kubectl` cannot or a tool would revert that.
     source: Option<String>,

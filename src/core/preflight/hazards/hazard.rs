@@ -8,6 +8,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ResourceKey, Setting, Slot, format_values};
+use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::{HeapCheck, format_safe_limit};
@@ -35,6 +36,8 @@ pub enum Evidence {
         has_grown: bool,
         /// A running pod gets the limit.
         is_in_place: bool,
+        /// Set if the setting follows the limit, so that only new pods can have less of both.
+        deploy: Option<Box<TemplateChange>>,
     },
     /// The status of these pods has an OOM kill at this memory limit, which is not below the new one.
     Killed {
@@ -94,16 +97,25 @@ impl Hazard {
         if let Evidence::Failed { revision, .. } = &self.evidence {
             return Some(hint!["to try it again: ", command("allow", workload).operand(revision)]);
         }
+        if let Evidence::Heap { deploy: Some(deploy), .. } = &self.evidence
+            && !deploy.commands.is_empty()
+        {
+            let commands = Hint::join(deploy.commands.iter().cloned().map(Hint::from), ", and then ");
+            return Some(hint![self.remedy_by_hand()?, ": ", commands]);
+        }
         self.remedy_by_hand().map(Hint::from)
     }
 
     fn remedy_by_hand(&self) -> Option<String> {
         match &self.evidence {
+            Evidence::Heap { deploy: Some(deploy), .. } => {
+                Some(format!("the setting follows the limit at the next start; to lower both, {deploy}"))
+            }
             Evidence::Heap { check, .. } => {
                 let limit = format_safe_limit(check.heap.max.bytes()?);
-                Some(format!(
-                    "set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"
-                ))
+                let edit = check.fitting_edit().map(|edit| format!("{edit}, which is the most that fits"));
+                let edit = edit.unwrap_or_else(|| "a lower setting".to_owned());
+                Some(format!("set the limit to {limit} or more, or first deploy {edit}"))
             }
             Evidence::NotAdmitted(_) => {
                 Some("choose values that admission accepts, or change its rule first".to_owned())
@@ -129,10 +141,12 @@ impl Hazard {
 
     /// For an undo that leaves the value as it is.
     fn why_kept(&self) -> String {
-        let obstacle = if matches!(self.evidence, Evidence::Heap { .. }) {
-            "lower that setting, and deploy it"
+        let obstacle = if let Evidence::Heap { deploy: Some(deploy), .. } = &self.evidence {
+            deploy.to_string()
+        } else if let Evidence::Heap { check, .. } = &self.evidence {
+            check.fitting_edit().map_or_else(|| "deploy a lower setting".to_owned(), |edit| format!("deploy {edit}"))
         } else {
-            "change that rule"
+            "change that rule".to_owned()
         };
         format!("{self}. To finish the undo, first {obstacle}")
     }

@@ -2,6 +2,7 @@
 
 use super::{Evidence, Facts, Write};
 use crate::core::model::resources::Setting;
+use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::preflight::runtime::{HeapCheck, MaxHeap, UnknownSource};
 use crate::core::record::journal::RunSummary;
 
@@ -21,6 +22,10 @@ pub(super) fn find(limit: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evi
         is_certain: check.is_refused(all),
         has_grown: recorded.is_some_and(|then| Some(then) < check.heap.max.bytes()),
         is_in_place,
+        deploy: check
+            .heap
+            .changes_with_limit()
+            .then(|| Box::new(TemplateChange::of(facts.workload, &write.values, &[]))),
     });
     evidence.collect()
 }

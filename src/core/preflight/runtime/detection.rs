@@ -15,7 +15,7 @@ use super::environment::{ConfigMaps, Environment, containers_of, text};
 use super::heap_check::HeapCheck;
 use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
-use super::{Heap, MaxHeap};
+use super::{Heap, MaxHeap, Origin};
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
@@ -141,15 +141,33 @@ pub(crate) fn configured_heaps(manifest: &Value, maps: &ConfigMaps) -> Vec<(Stri
 fn container_heaps(container: &Value, maps: &ConfigMaps, start_limit: Option<u64>) -> Vec<Heap> {
     let environment = Environment::of(container, maps, start_limit);
     let mut heaps = heaps(&commands(container, &environment.values), start_limit);
+    let at_other_limit =
+        start_limit.map(|limit| heaps_at(container, maps, limit.saturating_mul(2))).unwrap_or_default();
+    for heap in heaps.iter_mut().filter(|heap| matches!(heap.max, MaxHeap::Bytes(_)) && !heap.is_default()) {
+        heap.origin = Origin::of(heap, container, maps, &environment, &at_other_limit);
+    }
+
     let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default() && heap.is_certain());
     // An unreadable `envFrom` source may set the heap, so the default cannot be assumed.
     if !is_explicit && let Some(source) = environment.unreadable_source {
         let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
         heaps.retain(|heap| !heap.is_default());
         let max = MaxHeap::Unknown(source);
-        heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
+        heaps.push(Heap {
+            runtime,
+            setting: "envFrom",
+            variable: None,
+            max,
+            may_be_larger: false,
+            origin: Origin::default(),
+        });
     }
     heaps
+}
+
+fn heaps_at(container: &Value, maps: &ConfigMaps, limit: u64) -> Vec<Heap> {
+    let environment = Environment::of(container, maps, Some(limit));
+    heaps(&commands(container, &environment.values), Some(limit))
 }
 
 #[cfg(test)]

@@ -128,22 +128,27 @@ impl HeapCheck {
         };
         let [limit, size] = [self.after, max_heap].map(|bytes| ResourceKey::LimitsMemory.display(bytes));
         let (heap, setting, enough) = (self.heap_label(), self.setting_label(), format_safe_limit(max_heap));
-        Some(format!(
-            "limits.memory {limit} {relation} {heap}, which may grow to {size} ({setting}): with less than {enough} it \
-             may be OOM-killed"
-        ))
+        let risk = if self.restarts && self.heap.changes_with_limit() {
+            "the setting follows the limit, so it may be OOM-killed at any limit".to_owned()
+        } else {
+            format!("with less than {enough} it may be OOM-killed")
+        };
+        Some(format!("limits.memory {limit} {relation} {heap}, which may grow to {size} ({setting}): {risk}"))
     }
 
     fn unused_limit_warning(&self, max_heap: u64) -> Option<String> {
         let is_raised_above_heap = self.before.is_some_and(|before| (max_heap..self.after).contains(&before));
         // A restarted runtime computes its percentage from the new limit.
-        let heap_stays = is_raised_above_heap && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
+        let heap_stays = is_raised_above_heap && !(self.restarts && self.heap.changes_with_limit());
         let runtime = self.heap.runtime.filter(|_| heap_stays)?;
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
-        let until = if matches!(self.heap.max, MaxHeap::OfLimit(_)) { " until its next start" } else { "" };
+        let until = if self.heap.changes_with_limit() { " until its next start" } else { "" };
+        let edit =
+            self.growing_edit().map(|edit| format!("; to let it grow, first keep the limit, and then deploy {edit}"));
         Some(format!(
-            "{runtime} will not use the higher limit{until}: {resource} stays at {size} ({})",
-            self.setting_label()
+            "{runtime} will not use the higher limit{until}: {resource} stays at {size} ({}){}",
+            self.setting_label(),
+            edit.unwrap_or_default()
         ))
     }
 

@@ -7,7 +7,9 @@ mod dotnet;
 mod environment;
 mod heap_check;
 mod memcached;
+mod new_setting;
 mod node_default;
+mod origin;
 mod postgres;
 mod settings;
 mod start_limit;
@@ -24,6 +26,7 @@ pub(crate) use self::heap_check::HeapCheck;
 pub(crate) use self::heap_check::{
     certain_heap, format_safe_limit, heap_gaps, heap_side_effects, heap_warnings, safe_limit,
 };
+pub(crate) use self::origin::Origin;
 pub(crate) use environment::{ConfigMaps, config_map_names, containers_of};
 pub(crate) use postgres::{postgres_cluster_heap, postgres_cluster_of};
 pub(crate) use volumes::{OversizedVolumes, memory_volume_sizes, oversized_volumes};
@@ -85,6 +88,8 @@ pub struct Heap {
     /// Options that could not be resolved may override the setting.
     #[serde(skip)]
     pub may_be_larger: bool,
+    #[serde(skip)]
+    pub origin: Origin,
 }
 
 impl Heap {
@@ -103,6 +108,11 @@ impl Heap {
     /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
     pub(crate) const fn follows_limit(&self) -> bool {
         matches!(self.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
+    }
+
+    /// Whether a new process gets another size from another limit, through a percentage or through `resourceFieldRef`.
+    pub(crate) const fn changes_with_limit(&self) -> bool {
+        self.follows_limit() || self.origin.is_from_limit
     }
 
     /// Whether the runtime is known, but its setting cannot be read.
