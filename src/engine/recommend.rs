@@ -59,7 +59,7 @@ impl OtherPods {
 }
 
 impl PreflightRunner<'_> {
-    /// The workload with its pods and HPAs, and a note if the HPAs cannot be read.
+    /// The workload with its pods and HPAs, and a note if the HPAs cannot be read or cannot scale.
     pub async fn candidate(&self, reference: &WorkloadRef) -> Result<(Candidate, Option<String>), PreflightFailure> {
         let workload = self.workload(reference).await?;
         let (pods, hpas) =
@@ -70,7 +70,12 @@ impl PreflightRunner<'_> {
                 self.cluster.manifest(reference).await?.and_then(|text| serde_json::from_str::<Value>(&text).ok());
             candidate.pod_template = manifest.map(|mut manifest| manifest["spec"]["template"].take());
         }
-        let note = hpas.map(|hpas| candidate.add_hpas(hpas)).err().map(|error| format!("not checked: {error}"));
+        let note = match hpas {
+            Ok(hpas) => candidate.add_hpas(hpas).first().map(|missing| {
+                format!("{missing}; these values do not allow for its target, so add that request first")
+            }),
+            Err(error) => Some(format!("not checked: {error}")),
+        };
         Ok((candidate, note))
     }
 

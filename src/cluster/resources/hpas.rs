@@ -3,12 +3,17 @@
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget};
 use kube::api::ListParams;
 use kube::{Api, Client};
+use serde_json::{Value, json};
 
+use super::keda;
 use crate::cluster::ClusterError;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::quantity::{Bytes, Millicores};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget};
+
+/// The CPU target that the API server gives an HPA without metrics.
+const DEFAULT_TARGET_PERCENT: u64 = 80;
 
 pub(super) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
@@ -22,7 +27,23 @@ pub(super) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Resul
     Ok(hpas.filter(Hpa::has_targets).collect())
 }
 
-fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
+/// An HPA of either API version or a `ScaledObject`, as a manifest has it. `None` unless it scales on CPU or memory.
+pub(crate) fn declared_hpa(manifest: &Value, reference: &WorkloadRef) -> Option<Hpa> {
+    if manifest["kind"] == "ScaledObject" {
+        return keda::hpa_of(&serde_json::from_value(manifest.clone()).ok()?, reference);
+    }
+
+    let mut spec = manifest["spec"].clone();
+    if spec["metrics"].as_array().is_none_or(Vec::is_empty) {
+        let percent = spec["targetCPUUtilizationPercentage"].as_u64().unwrap_or(DEFAULT_TARGET_PERCENT);
+        let target = json!({"type": "Utilization", "averageUtilization": percent});
+        spec["metrics"] = json!([{"type": "Resource", "resource": {"name": "cpu", "target": target}}]);
+    }
+    let object = json!({"metadata": {"name": manifest["metadata"]["name"]}, "spec": spec});
+    Some(hpa_view(serde_json::from_value(object).ok()?)).filter(Hpa::scales_on_usage)
+}
+
+pub(super) fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let count = |number: i32| u64::try_from(number).unwrap_or_default();
     let keda_owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());

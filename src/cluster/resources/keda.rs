@@ -33,7 +33,7 @@ pub(crate) async fn autoscalers(client: &Client, reference: &WorkloadRef) -> Res
     }
 }
 
-fn hpa_of(object: &DynamicObject, reference: &WorkloadRef) -> Option<Hpa> {
+pub(super) fn hpa_of(object: &DynamicObject, reference: &WorkloadRef) -> Option<Hpa> {
     let spec = &object.data["spec"];
     let kind = spec["scaleTargetRef"]["kind"].as_str().unwrap_or("Deployment");
     let is_target = kind == reference.kind.name() && spec["scaleTargetRef"]["name"] == reference.name;

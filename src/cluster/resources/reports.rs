@@ -8,10 +8,12 @@ use k8s_openapi::api::core::v1::Event;
 use kube::{Api, Client};
 use serde_json::{Value, json};
 
+use super::hpas::hpa_view;
 use super::inventory::paged;
 use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::resources::quantity::Millicores;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::status::reports::{Probe, Reports, SaturatedHpa, Warning, Warnings};
 
@@ -31,9 +33,27 @@ const PROBES: [(&str, Probe); 3] =
 
 pub(crate) struct ReportListing {
     warnings: Arc<Warnings>,
-    hpas: BTreeMap<WorkloadRef, SaturatedHpa>,
+    hpas: Hpas,
     /// Sentences about what could not be read.
     pub gaps: Arc<[String]>,
+}
+
+#[derive(Default)]
+struct Hpas {
+    saturated: BTreeMap<WorkloadRef, SaturatedHpa>,
+    on_utilization: BTreeMap<WorkloadRef, Vec<Hpa>>,
+}
+
+impl Hpas {
+    fn add(&mut self, hpa: HorizontalPodAutoscaler) {
+        self.saturated.extend(if_saturated(&hpa));
+
+        let Some(workload) = workload_of(&hpa) else { return };
+        let view = hpa_view(hpa);
+        if view.scales_on_usage() && !view.targets.is_empty() {
+            self.on_utilization.entry(workload).or_default().push(view);
+        }
+    }
 }
 
 impl KubeCluster {
@@ -46,7 +66,7 @@ impl ReportListing {
     pub(crate) async fn read(client: &Client, namespace: Option<&str>) -> Self {
         let mut warnings = Warnings::default();
         let (events, hpas) =
-            tokio::join!(read_warnings(client, namespace, &mut warnings), saturated_hpas(client, namespace));
+            tokio::join!(read_warnings(client, namespace, &mut warnings), read_hpas(client, namespace));
 
         let of_events = events.err().map(|error| format!("causes and blocked Jobs may be missing: {error}"));
         let of_hpas = hpas.as_ref().err().map(|error| format!("HPAs are not checked: {error}"));
@@ -57,7 +77,8 @@ impl ReportListing {
     pub(crate) fn of(&self, workload: &WorkloadRef) -> Reports {
         Reports {
             warnings: self.warnings.clone(),
-            hpa: self.hpas.get(workload).cloned(),
+            hpa: self.hpas.saturated.get(workload).cloned(),
+            utilization_hpas: self.hpas.on_utilization.get(workload).cloned().unwrap_or_default(),
             gaps: self.gaps.clone(),
             ..Reports::default()
         }
@@ -96,15 +117,18 @@ fn only_repeats_the_state(message: &str) -> bool {
     message.strip_prefix("Error: ").is_some_and(|rest| !rest.contains(' '))
 }
 
-async fn saturated_hpas(
-    client: &Client,
-    namespace: Option<&str>,
-) -> Result<BTreeMap<WorkloadRef, SaturatedHpa>, ClusterError> {
+async fn read_hpas(client: &Client, namespace: Option<&str>) -> Result<Hpas, ClusterError> {
     let api: Api<HorizontalPodAutoscaler> =
         namespace.map_or_else(|| Api::all(client.clone()), |name| Api::namespaced(client.clone(), name));
-    let mut saturated = BTreeMap::new();
-    let listed = each_item(&api, paged(""), |hpa| saturated.extend(if_saturated(&hpa))).await;
-    listed.map(|()| saturated).map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers", &error))
+    let mut hpas = Hpas::default();
+    let listed = each_item(&api, paged(""), |hpa| hpas.add(hpa)).await;
+    listed.map(|()| hpas).map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers", &error))
+}
+
+fn workload_of(hpa: &HorizontalPodAutoscaler) -> Option<WorkloadRef> {
+    let target = &hpa.spec.scale_target_ref;
+    let kind = WorkloadKind::from_kind(&target.kind)?;
+    Some(WorkloadRef { kind, namespace: hpa.metadata.namespace.clone()?, name: target.name.clone() })
 }
 
 fn if_saturated(hpa: &HorizontalPodAutoscaler) -> Option<(WorkloadRef, SaturatedHpa)> {
@@ -122,12 +146,7 @@ fn if_saturated(hpa: &HorizontalPodAutoscaler) -> Option<(WorkloadRef, Saturated
         return None;
     }
 
-    let target = &hpa.spec.scale_target_ref;
-    let workload = WorkloadRef {
-        kind: WorkloadKind::from_kind(&target.kind)?,
-        namespace: hpa.metadata.namespace.clone()?,
-        name: target.name.clone(),
-    };
+    let workload = workload_of(hpa)?;
     // The controller reports the metrics in the order of the spec.
     let metrics = hpa.spec.metrics.iter().flatten().zip(status.current_metrics.iter().flatten());
     let readings = metrics.filter_map(|(spec, current)| Reading::of(&json!(spec), &json!(current)));

@@ -1,9 +1,23 @@
 //! The pods that an HPA will add because a run lowers the request that it measures.
 
-use super::PreflightReport;
+use super::{PreflightReport, RunSpec};
 use crate::core::model::pod::ineligible::PodWarning;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::hpa::{Hpa, TargetShift, UtilizationTarget};
+use crate::core::model::workload::{ConflictingController, WorkloadView};
+
+impl RunSpec {
+    /// Puts the HPAs of the merge in place of the live ones, if the run's branch changes them.
+    pub(crate) fn forecast_with_merge(&self, workload: &mut WorkloadView) {
+        let Some(declared) = self.branch.as_ref().and_then(|branch| branch.new_autoscalers.as_ref()) else { return };
+        let live = workload.hpas().cloned().collect::<Vec<_>>();
+        let merged = declared.iter().map(|hpa| hpa.clone().with_status_of(&live, workload.replicas));
+
+        let controllers = &mut workload.conflicting_controllers;
+        controllers.retain(|controller| !matches!(controller, ConflictingController::Hpa(_)));
+        controllers.extend(merged.map(ConflictingController::Hpa));
+    }
+}
 
 impl PreflightReport {
     /// `None` if neither the HPA's status nor the usage history has the load.

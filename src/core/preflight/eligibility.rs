@@ -328,8 +328,14 @@ fn pod_warnings(
     for controller in context.conflicting_controllers {
         match controller {
             ConflictingController::Hpa(hpa) => {
-                let shifted = hpa.shifted_targets(pod, resized(changes));
-                warnings.extend(shifted.map(|(target, shift)| PodWarning::hpa(hpa, target, shift)));
+                for (target, shift) in hpa.shifted_targets(pod, resized(changes)) {
+                    match hpa.missing_request(target, pod, resized(changes)) {
+                        Some(missing) => warnings.push(PodWarning::HpaLacksRequest(missing)),
+                        // The change supplies the request, so there is no earlier target to compare with.
+                        None if hpa.missing_in(target, pod).is_some() => {}
+                        None => warnings.push(PodWarning::hpa(hpa, target, shift)),
+                    }
+                }
                 let unchanged = hpa.unreachable_targets(pod, |_, view| view.desired);
                 let unreachable = hpa.unreachable_targets(pod, resized(changes)).into_iter();
                 warnings

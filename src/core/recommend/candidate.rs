@@ -16,6 +16,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
 use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::missing_request::MissingRequest;
 use crate::core::model::workload::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::recommender::with_injected;
@@ -186,10 +187,20 @@ impl Candidate {
         self.workload().filter(|_| self.pod_template.is_none() && self.operator().is_none_or(accepts))
     }
 
-    pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) {
-        if let Controller::Workload(workload) = &mut self.controller {
-            workload.conflicting_controllers.extend(hpas.into_iter().map(ConflictingController::Hpa));
+    /// A target that cannot scale the pods bounds no value. Returns the requests that such targets lack.
+    pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) -> Vec<MissingRequest> {
+        let Controller::Workload(workload) = &mut self.controller else { return Vec::new() };
+        let mut all_missing = Vec::new();
+        for mut hpa in hpas {
+            for target in std::mem::take(&mut hpa.targets) {
+                match self.pods.iter().find_map(|pod| hpa.missing_in(&target, pod)) {
+                    Some(missing) => all_missing.push(missing),
+                    None => hpa.targets.push(target),
+                }
+            }
+            workload.conflicting_controllers.push(ConflictingController::Hpa(hpa));
         }
+        all_missing
     }
 
     pub(super) fn hpas(&self) -> impl Iterator<Item = &Hpa> {

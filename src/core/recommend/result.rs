@@ -281,6 +281,8 @@ fn pod_warnings(report: &PreflightReport) -> BTreeSet<Note> {
     // The rules have already made sure that a lower request adds no pods.
     let warnings =
         warnings.filter(|warning| !matches!(warning, PodWarning::Hpa { shift, .. } if shift.after < shift.before));
+    // The workload has its own note about that.
+    let warnings = warnings.filter(|warning| !matches!(warning, PodWarning::HpaLacksRequest(_)));
     let left_out =
         report.plan.ineligible().next().map(|(pod, reason)| format!("pod {} is not resized: {reason}", pod.name));
     let note = |warning: &PodWarning| {

@@ -192,8 +192,8 @@ impl Sizing<'_> {
         Existing { key, amount: current, required, reserving_pods: Some(self.pods) }.change_if_worthwhile(proposal)
     }
 
-    /// A request for a container that has none. What would stop a decrease is a minimum here, except page cache
-    /// and the busier pods of a DaemonSet.
+    /// A request for a container that has none. What would stop a decrease is a minimum here, except page cache, the
+    /// busier pods of a DaemonSet, and an HPA, whose bounds make up for the other containers.
     fn missing_request(&self, demand: &Demand, limit: Option<u64>) -> Proposal {
         let key = demand.request_key;
         let demand = match demand.typical {
@@ -206,7 +206,7 @@ impl Sizing<'_> {
         };
         let min = self.min_request(&demand, limit).map(|min| Proposal::new(min, "the LimitRange's minimum"));
         let least = Proposal::new(floor(key).value, "the smallest request that is recommended");
-        let floors = self.request_floors(&demand, u64::MAX).filter(|floor| floor.value < u64::MAX);
+        let floors = self.usage_floors(&demand, u64::MAX);
         let steady = demand.steady.proposal(key, self.options.margins.request, 0);
         let minimums = floors.chain(self.request_minimums(&demand)).chain([least]).map(Bound::minimum);
         let bounds = minimums.chain(self.team_ceiling(key).map(Bound::maximum)).chain(min.map(Bound::minimum));

@@ -261,18 +261,23 @@ impl Sizing<'_> {
     }
 
     /// What the usage, the heap and an HPA need of a request, besides its steady usage.
-    pub(super) fn request_floors(&self, demand: &Demand, current: u64) -> impl Iterator<Item = Proposal> {
+    fn request_floors(&self, demand: &Demand, current: u64) -> impl Iterator<Item = Proposal> {
+        let of_targets = self.target_floors(demand.request_key).into_iter();
+        let of_targets = of_targets.map(move |bound| bound.explaining_stop(current));
+        let unknown = self
+            .lacks_recent_usage(demand)
+            .then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN).by(Rule::MissingData));
+        self.usage_floors(demand, current).chain(self.autoscaler_floor(demand)).chain(of_targets).chain(unknown)
+    }
+
+    /// Those of them that come from the container's own usage and heap.
+    pub(super) fn usage_floors(&self, demand: &Demand, current: u64) -> impl Iterator<Item = Proposal> {
         let (key, margin) = (demand.request_key, self.options.margins.request);
         let levels = demand
             .other_levels()
             .map(move |(label, usage)| Proposal::with_margin(key, &label, usage, margin).by(Rule::HigherUsage));
         let measured = levels.chain(demand.peak_floor()).chain(self.heap_floor(key, Heap::reserved));
-        let unknown = self
-            .lacks_recent_usage(demand)
-            .then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN).by(Rule::MissingData));
-        let measured = measured.map(move |bound| bound.explaining_stop(current));
-        let of_targets = self.target_floors(key).into_iter().map(move |bound| bound.explaining_stop(current));
-        measured.chain(self.autoscaler_floor(demand)).chain(of_targets).chain(unknown)
+        measured.map(move |bound| bound.explaining_stop(current))
     }
 
     /// Whether the history ends hours ago, although the pods are running.

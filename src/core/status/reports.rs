@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::core::model::pod::PodView;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::status::throttling::RecentMemory;
 
@@ -15,6 +16,8 @@ pub struct Reports {
     /// Those of the workload's namespace, or of the whole cluster.
     pub(crate) warnings: Arc<Warnings>,
     pub(crate) hpa: Option<SaturatedHpa>,
+    /// Those that scale the workload on a utilization.
+    pub(crate) utilization_hpas: Vec<Hpa>,
     /// By container, the percentage of its recent CPU periods in which a pod was throttled.
     pub(crate) throttled: BTreeMap<String, u64>,
     /// `--verify` has asked Prometheus.

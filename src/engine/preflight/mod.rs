@@ -136,6 +136,7 @@ impl PreflightRunner<'_> {
         let (controllers, pods, record) =
             tokio::join!(controllers, self.cluster.cached_pods(&workload), self.record(&workload, depth));
         workload.conflicting_controllers.extend(controllers);
+        spec.forecast_with_merge(&mut workload);
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
         let safety = self.safety_checks(&workload, &record, &pods, spec).await?;

@@ -53,6 +53,11 @@ pub(super) const FINDINGS: Section = Section {
             "`throttled`",
             "A container was throttled in at least 25% of its recent CPU periods. Only `--verify` finds this.",
         ],
+        HpaLacksRequest => [
+            "`HPA cannot scale`",
+            "A container lacks the request that an HPA's utilization target needs, so that target adds no pod at any \
+             load.",
+        ],
         HpaAtMaximum => [
             "`HPA at maximum`",
             "An HPA wants more pods than its `maxReplicas`. An HPA whose minimum equals its maximum does not \

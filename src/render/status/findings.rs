@@ -37,7 +37,7 @@ pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
     for command in remedy.commands() {
         page.line(&format!("  {}", text::sanitize(&flags.show(command.clone()))));
     }
-    if remedy.raise().is_some_and(|raise| raise.follows_failed_raise) {
+    if remedy.raise().is_some_and(|raise| raise.is_repeated) {
         page.line(&format!("Note: {REMOVAL_ADVICE}."));
     }
 }
@@ -79,6 +79,7 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
             let limit = memory(*limit);
             format!("container {container} is near its memory limit of {limit}, counting page cache, in {count}")
         }
+        TroubleKind::HpaLacksRequest(missing) => return missing.to_string(),
         TroubleKind::NoRequests { container } => return format!("container {container} has no requests"),
         TroubleKind::NoPods => return format!("the controller has created no pod{cause}"),
         TroubleKind::MissingPods { missing: 0 } => return format!("the controller cannot create new pods{cause}"),
@@ -117,6 +118,8 @@ fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
         Remedy::RaiseMaxReplicas(_) => {
             "If more pods can share that load, raise the maximum, also in its manifest".to_owned()
         }
+        Remedy::AddRequest(change) => format!("To add the request, {change}"),
+        Remedy::AddRequestByHand(instruction) => format!("To let it scale, {instruction}"),
         Remedy::CancelResize(_) => "To cancel the resize".to_owned(),
         Remedy::RaiseLimit(_) => "To raise the limit".to_owned(),
         Remedy::RaisePodLimit(_) => "To raise the limit of the whole pod, until it is replaced".to_owned(),

@@ -72,6 +72,7 @@ pub(super) fn label(kind: &TroubleKind) -> &str {
         TroubleKind::JobFailed { .. } => "Job failed",
         TroubleKind::MissingPods { .. } => "missing pods",
         TroubleKind::Throttled { .. } => "throttled",
+        TroubleKind::HpaLacksRequest(_) => "HPA cannot scale",
         TroubleKind::HpaAtMaximum { .. } => "HPA at maximum",
         TroubleKind::ResizeStalled { state: Stall::Infeasible } => "resize Infeasible",
         TroubleKind::ResizeStalled { state: Stall::Deferred } => "resize Deferred",
@@ -91,7 +92,7 @@ pub(super) fn labels(row: &WorkloadOverview) -> Vec<&str> {
     let mut labels = row.troubles.iter().map(|trouble| label(&trouble.kind)).collect::<Vec<_>>();
     let position = row.troubles.iter().take_while(|trouble| trouble.kind.is_failure()).count();
     labels.splice(position..position, row.symptom);
-    labels.extend((!row.resized_by_hand.is_empty()).then_some("resized by hand"));
+    labels.extend((!row.resized_by_hand.is_empty()).then_some("resized externally"));
     labels.dedup();
     labels
 }

@@ -10,6 +10,7 @@
 //! because the chart's default is unknown.
 
 mod applied;
+mod autoscalers;
 mod chart_values;
 mod delivery;
 mod doubts;
@@ -87,6 +88,8 @@ pub(crate) struct Synced {
 pub(crate) struct Rendition {
     /// Those of all containers, including init containers.
     pub values: ContainerResources,
+    /// The HPAs and `ScaledObject`s that scale it.
+    pub autoscalers: Vec<Value>,
     /// Why the values were not found by a complete render.
     incomplete_reason: Option<String>,
     source: Arc<Source>,
@@ -292,6 +295,7 @@ impl Committed {
         };
         Ok(Rendition {
             values: content.values(lookup.desired),
+            autoscalers: self.autoscalers(lookup.workload, &leaf, &output),
             incomplete_reason,
             source: Arc::new(selected),
             candidates: lookup.ownerless_candidates(),

@@ -9,6 +9,7 @@ use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::quota_message::blames_quota;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::hpa::{Hpa, TargetShift, UnreachableTarget, UtilizationTarget};
+use crate::core::model::workload::missing_request::MissingRequest;
 
 /// Why a run may not resize a pod. This is a result, not an error.
 ///
@@ -289,6 +290,8 @@ pub enum PodWarning {
     },
     /// With the new values, a limit keeps a HorizontalPodAutoscaler from adding pods.
     HpaUnreachable(UnreachableTarget),
+    /// The change would move the target of a HorizontalPodAutoscaler that cannot scale.
+    HpaLacksRequest(MissingRequest),
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
     /// The pod belongs to an older template and will be replaced.
@@ -319,6 +322,7 @@ impl PodWarning {
         match self {
             Self::Hpa { .. } => "hpa",
             Self::HpaUnreachable(_) => "hpa-unreachable",
+            Self::HpaLacksRequest(_) => "hpa-lacks-request",
             Self::VpaInitial { .. } => "vpa-initial",
             Self::OlderTemplate => "older-template",
             Self::ServerAddsRequest { .. } => "server-adds-request",
@@ -343,6 +347,7 @@ impl fmt::Display for PodWarning {
                 )
             }
             Self::HpaUnreachable(target) => target.fmt(f),
+            Self::HpaLacksRequest(missing) => missing.fmt(f),
             Self::VpaInitial { name } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode Initial gives new pods its own values")
             }

@@ -182,6 +182,17 @@ impl Hpa {
         !self.targets.is_empty() || !self.average_values.is_empty()
     }
 
+    /// For one from a manifest. It gets the replicas, and the utilization that the `live` ones have measured.
+    pub(crate) fn with_status_of(mut self, live: &[Self], replicas: u64) -> Self {
+        self.replicas = replicas;
+        for target in &mut self.targets {
+            let mut measured = live.iter().flat_map(|hpa| &hpa.targets);
+            let same = measured.find(|one| one.key == target.key && one.container == target.container);
+            target.current_percent = same.and_then(|one| one.current_percent);
+        }
+        self
+    }
+
     /// The share of the target below which pods are removed, in thousandths.
     pub(crate) fn scale_down_share(&self) -> u64 {
         1000_u64.saturating_sub(self.scale_down_tolerance.unwrap_or(TOLERANCE_PERCENT * 10))

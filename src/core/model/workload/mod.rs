@@ -4,6 +4,7 @@ pub mod add_on;
 pub mod disruption_budget;
 pub(crate) mod hpa;
 pub(crate) mod managed_by;
+pub(crate) mod missing_request;
 pub(crate) mod operator_fields;
 pub(crate) mod operator_owner;
 pub mod progress;

@@ -8,6 +8,7 @@ use super::objection::Objection;
 use super::resource_change::ResourceChange;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::ValueTimelines;
 
@@ -40,6 +41,8 @@ pub struct BranchValues {
     pub has_own_commits: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
+    /// Set if the branch changes the HPAs. They have no status.
+    pub new_autoscalers: Option<Vec<Hpa>>,
     /// What a new template does to the pods, with the update strategy after the merge.
     pub new_pods: NewPods,
     /// `--allow-one-way` lets a canary add a request.

@@ -157,7 +157,9 @@ impl Cause {
     /// static manager policy.
     pub(crate) fn needs_new_pods(&self) -> bool {
         let Self::Infeasible { message, .. } = self else { return false };
-        message.contains("Manager policy \"static\"") || message.contains("containers with swap")
+        // The memory manager's policy has a capital letter.
+        let message = message.to_ascii_lowercase();
+        message.contains("manager policy \"static\"") || message.contains("containers with swap")
     }
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.

@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod capacity;
+mod missing_request;
 pub(crate) mod quota;
 mod scheduling;
 
@@ -12,7 +13,7 @@ use super::trouble::{Trouble, TroubleKind};
 use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodView, QosClass, has_older_template};
 use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Setting, Slot, format_set_flags};
 use crate::core::model::suggestion::template_change::{TemplateChange, stuck_pods_deletion};
-use crate::core::model::suggestion::{Suggestion, Verb, command};
+use crate::core::model::suggestion::{Purpose, Suggestion, Verb, command};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::preflight::error::PreflightError;
@@ -60,6 +61,10 @@ pub(crate) enum Remedy {
     /// The quota has room now, and the controller has not tried again.
     Retry(Suggestion),
     RaiseMaxReplicas(Suggestion),
+    /// An HPA needs it.
+    AddRequest(TemplateChange),
+    /// The same where kapr can give no amount or no command, as an instruction without its period.
+    AddRequestByHand(String),
     /// No change of the values is known to help.
     Inspect(Suggestion),
 }
@@ -70,7 +75,7 @@ pub(crate) struct Raise {
     pub values: ContainerResources,
     command: Suggestion,
     /// A container is throttled at the CPU limit to which the last run has raised it.
-    pub follows_failed_raise: bool,
+    pub is_repeated: bool,
 }
 
 /// What is read only for a finding, or for a certain next step.
@@ -117,14 +122,25 @@ impl Remedy {
             | Self::DeletePods(command)
             | Self::AddHeadroom(Raise { command, .. })
             | Self::Inspect(command) => std::slice::from_ref(command),
-            Self::RaiseInTemplate(change) | Self::MovePods(change) | Self::LowerRequest(change) => &change.commands,
+            Self::RaiseInTemplate(change)
+            | Self::MovePods(change)
+            | Self::LowerRequest(change)
+            | Self::AddRequest(change) => &change.commands,
+            Self::AddRequestByHand(_) => &[],
             Self::Refused { commands, .. } | Self::RaiseQuota(commands) => commands,
         }
     }
 
     /// Whether it comes before whatever the last run has left to do.
     pub(crate) const fn is_fix(&self) -> bool {
-        !matches!(self, Self::AddHeadroom(_) | Self::Inspect(_) | Self::Refused { is_cured: false, .. })
+        !matches!(
+            self,
+            Self::AddHeadroom(_)
+                | Self::AddRequest(_)
+                | Self::AddRequestByHand(_)
+                | Self::Inspect(_)
+                | Self::Refused { is_cured: false, .. }
+        )
     }
 
     pub(super) const fn template_change(&self) -> Option<&TemplateChange> {
@@ -170,6 +186,7 @@ impl<'a> Diagnosis<'a> {
             }
             TroubleKind::MemoryNearLimit { container, limit } => self.headroom(container, *limit),
             TroubleKind::ResizeStalled { .. } => self.cancellation(trouble, pod).or(Some(describe)),
+            TroubleKind::HpaLacksRequest(missing) => self.request_for_hpa(trouble, missing),
             // One sample is no ground for a request.
             TroubleKind::NoRequests { .. } => None,
             TroubleKind::OomKilled { .. }
@@ -243,11 +260,7 @@ impl<'a> Diagnosis<'a> {
         }
         let lacks_room = self.lacks_room(&values);
         if command.verb == Verb::Rollout && !lacks_room && !is_cut_spreading && self.can_resize(&values) {
-            return Some(Remedy::RaiseLimit(Raise {
-                values,
-                command,
-                follows_failed_raise: self.has_outlasted_raise(),
-            }));
+            return Some(Remedy::RaiseLimit(Raise { values, command, is_repeated: self.has_outlasted_raise() }));
         }
 
         // Only a pod shows the template's init containers.
@@ -365,7 +378,7 @@ impl<'a> Diagnosis<'a> {
             && !self.lacks_room(&values);
         works.then(|| {
             let command = command("rollout", &self.workload.reference).with_flags(&format_set_flags(&values));
-            Remedy::AddHeadroom(Raise { values, command, follows_failed_raise: false })
+            Remedy::AddHeadroom(Raise { values, command, is_repeated: false })
         })
     }
 
@@ -398,7 +411,7 @@ pub(super) fn log_of_last_exit(pod: &PodView, container: &str, namespace: &str) 
     let state = pod.containers.get(container).map(|view| &view.state);
     let previous = if matches!(state, Some(ContainerState::Running { .. })) { " --previous" } else { "" };
     let logs = Suggestion::kubectl("logs").operand(&pod.name).in_namespace(namespace);
-    logs.with_flags(&format!(" -c {container}{previous}"))
+    logs.with_flags(&format!(" -c {container}{previous}")).with_purpose(Purpose::Explain)
 }
 
 fn free_room(node: &NodeCapacity, key: ResourceKey) -> Option<u64> {

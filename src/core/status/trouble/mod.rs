@@ -6,7 +6,7 @@
 mod owner;
 pub(super) mod pods;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::resources::{ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::missing_request::MissingRequest;
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::timeline::Cut;
 
@@ -83,6 +84,7 @@ pub enum TroubleKind {
         limit: u64,
         percent: u64,
     },
+    HpaLacksRequest(MissingRequest),
     #[serde(rename_all = "camelCase")]
     HpaAtMaximum {
         hpa: String,
@@ -151,6 +153,7 @@ impl TroubleKind {
             Self::CpuAtLimit { .. }
                 | Self::Throttled { .. }
                 | Self::ResizeStalled { .. }
+                | Self::HpaLacksRequest(_)
                 | Self::HpaAtMaximum { .. }
                 | Self::MemoryNearLimit { .. }
                 | Self::NoRequests { .. }
@@ -203,7 +206,7 @@ impl Subject<'_> {
     fn of_pods(&self, runs: &[RunSummary], cuts: &[Cut]) -> Vec<Trouble> {
         let mut by_kind = BTreeMap::<TroubleKind, Vec<&PodView>>::new();
         for pod in self.pods {
-            for kind in self.failures(pod, runs).into_iter().chain(self.of_amounts(pod)) {
+            for kind in self.failures(pod, runs).into_iter().chain(self.of_amounts(pod)).chain(self.of_hpas(pod)) {
                 by_kind.entry(kind).or_default().push(pod);
             }
         }
@@ -236,6 +239,13 @@ impl Subject<'_> {
             });
         }
         troubles
+    }
+
+    /// The pod spec decides, because the HPA has the same condition while pods start, and at zero replicas.
+    fn of_hpas(&self, pod: &PodView) -> BTreeSet<TroubleKind> {
+        let hpas = self.reports.utilization_hpas.iter().filter(|_| pod.is_live());
+        let missing = hpas.flat_map(|hpa| hpa.targets.iter().filter_map(|target| hpa.missing_in(target, pod)));
+        missing.map(TroubleKind::HpaLacksRequest).collect()
     }
 
     fn is_within(&self, span: Duration, time: Option<Timestamp>) -> bool {

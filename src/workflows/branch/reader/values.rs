@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use super::BranchReader;
+use crate::cluster::resources::hpas::declared_hpa;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::preflight::branch::values::{BranchValues, UpstreamValues};
 use crate::error::CommandResult;
 use crate::repository::committed::{Rendition, SourceQuery};
@@ -25,6 +27,7 @@ impl BranchReader {
             deployed_branch: deployed.branch.name(),
             pinned: deployed.pinned.clone(),
             new_replicas: head.replicas().filter(|new| base.and_then(Rendition::replicas) != Some(*new)),
+            new_autoscalers: base.and_then(|base| changed_autoscalers(query, base, head)),
             new_pods: head.new_pods(base, query),
             has_own_commits: deployed.base != self.head,
             outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
@@ -71,18 +74,27 @@ impl BranchReader {
         base: &Rendition,
         values: &mut BranchValues,
     ) -> CommandResult<Result<(), Problem>> {
-        values.deployed = match self.render(&deployed.branch.commit, query, Some(base)).await? {
-            Ok(tip) => tip.values,
+        let tip = match self.render(&deployed.branch.commit, query, Some(base)).await? {
+            Ok(tip) => tip,
             Err(error) => return Ok(Err(Problem::at(&deployed.branch.name(), &error))),
         };
+        values.deployed = tip.values.clone();
         // A forge does not merge a conflict.
         let Some(merge) = &deployed.merge else { return Ok(Ok(())) };
         Ok(match self.render(&merge.tree, query, Some(base)).await? {
             Ok(merged) => {
+                values.new_autoscalers = changed_autoscalers(query, &tip, &merged);
                 values.merged = Some(merged.values);
                 Ok(())
             }
             Err(error) => Err(Problem::at("the merge", &error)),
         })
     }
+}
+
+/// Those of `after`, if their specs differ from those of `before`.
+fn changed_autoscalers(query: &SourceQuery, before: &Rendition, after: &Rendition) -> Option<Vec<Hpa>> {
+    let [old, new] = [before, after].map(|rendition| rendition.autoscalers.iter().map(|object| &object["spec"]));
+    let hpas = after.autoscalers.iter().filter_map(|object| declared_hpa(object, &query.workload));
+    old.ne(new).then(|| hpas.collect())
 }
