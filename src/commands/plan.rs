@@ -16,7 +16,10 @@ use crate::cli::ui::streams::print;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::Hint;
 
+use crate::core::preflight::error::PreflightError;
+use crate::core::recommend::pools::{PodChanges, Pool};
 use crate::error::{CommandError, CommandResult};
+use crate::render::pools::Pools;
 use crate::render::pull_request::plan::{PlannedRun, markdown};
 use crate::workflows::branch::file::other_values_warning;
 use crate::workflows::fleet::Options;
@@ -68,7 +71,8 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     if is_markdown {
         let options = Options::rollout(&args, &targets, &coverage);
         let preview = Box::pin(plan_each(targets, &clusters, options)).await?.unless_failed()?;
-        let summary = print_markdown(&preview, &clusters, &coverage, &warnings, &prices)?;
+        let pools = Box::pin(read_pools(&preview, &clusters)).await;
+        let summary = print_markdown(&preview, &clusters, &coverage, &warnings, &prices, pools.as_ref())?;
         return Ok(summary.exit(exit_code, coverage.has_unread_values));
     }
     if report_unchanged_branch(&args, &targets, &clusters, &coverage)? {
@@ -92,12 +96,49 @@ async fn branch_warning(
     other_values_warning(session, &planned).await
 }
 
+/// `None` if the plans have no pod. With several clusters, the name of a pool begins with its context.
+async fn read_pools(preview: &Preview<'_>, clusters: &Clusters) -> Option<Pools> {
+    let mut pools = Vec::new();
+    for session in &clusters.sessions {
+        let changes = planned_changes(preview, session);
+        if changes.is_empty() {
+            continue;
+        }
+        let placements = match session.cluster.placements().await {
+            Ok(placements) => placements,
+            Err(error) => return Some(Pools::Unreadable(error.to_string())),
+        };
+
+        let context = session.connection.context.as_deref().filter(|_| clusters.sessions.len() > 1);
+        let prefix = context.map(|context| format!("{context}/")).unwrap_or_default();
+        for pool in placements.pools(&changes) {
+            pools.push(Pool { name: format!("{prefix}{}", pool.name), ..pool });
+        }
+    }
+    (!pools.is_empty()).then_some(Pools::Read(pools))
+}
+
+/// A run that lacks room counts, so that the table can say how many nodes it lacks.
+fn planned_changes(preview: &Preview<'_>, cluster: &Session) -> PodChanges {
+    let mut changes = PodChanges::default();
+    for Planned { session, spec, report, .. } in &preview.plans {
+        if let Ok(report) = report
+            && session.connection.context == cluster.connection.context
+            && report.errors(spec).iter().all(PreflightError::is_lack_of_room)
+        {
+            changes.add_plan(&report.plan);
+        }
+    }
+    changes
+}
+
 fn print_markdown(
     preview: &Preview<'_>,
     clusters: &Clusters,
     coverage: &Coverage,
     warnings: &[Hint],
     prices: &PriceFlags,
+    pools: Option<&Pools>,
 ) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let mut problems =
@@ -121,7 +162,7 @@ fn print_markdown(
         plans.push(PlannedRun { context, spec, report, start: item.member.start });
     }
     let flags = shared_flags(&clusters.sessions);
-    let text = markdown(&coverage.reviews, &plans, &problems, &warnings, prices.prices().as_ref(), &flags);
+    let text = markdown(&coverage.reviews, &plans, &problems, &warnings, prices.prices().as_ref(), pools, &flags);
     print(&text)?;
     Ok(summary)
 }

@@ -17,6 +17,7 @@ pub(crate) mod followup;
 pub(crate) mod format;
 pub(crate) mod persist;
 pub(crate) mod plan;
+pub(crate) mod pools;
 pub(crate) mod preflight;
 pub(crate) mod prompt;
 pub(crate) mod pull_request;

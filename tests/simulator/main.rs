@@ -62,6 +62,8 @@ mod persistence;
 #[cfg(test)]
 mod pod;
 #[cfg(test)]
+mod pools;
+#[cfg(test)]
 mod probe;
 #[cfg(test)]
 mod process;

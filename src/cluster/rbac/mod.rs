@@ -156,7 +156,8 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
     optional("pods", LIST, "compute free node capacity and predict preemptions").cluster_wide(),
     optional("events", LIST, "detect pods preempted by a resize").cluster_wide(),
-    optional("nodes", LIST_WATCH, "share one node watch across a fleet").cluster_wide(),
+    optional("nodes", LIST_WATCH, "count the nodes that could go, and share one node watch across a fleet")
+        .cluster_wide(),
     optional("pods", &["watch"], "share one cluster-wide pod watch across a fleet").cluster_wide(),
     optional("events", &["watch"], "share one preemption event watch across a fleet").cluster_wide(),
     optional(MUTATING_POLICIES, &["get"], "detect a pending persistence policy from an earlier run").cluster_wide(),

@@ -92,6 +92,10 @@ pub(crate) struct ManagedFieldsEntry {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Owner {
     #[serde(default)]
+    pub kind: Box<str>,
+    #[serde(default)]
+    pub name: Box<str>,
+    #[serde(default)]
     pub uid: Box<str>,
     pub controller: Option<bool>,
 }

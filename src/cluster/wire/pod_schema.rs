@@ -31,7 +31,8 @@ const MANAGED_FIELDS: &[Field] = &[
     Field(7, "fieldsV1", Quantity),
     Field(8, "subresource", Text),
 ];
-const OWNER: &[Field] = &[Field(4, "uid", Text), Field(6, "controller", Bool)];
+const OWNER: &[Field] =
+    &[Field(1, "kind", Text), Field(3, "name", Text), Field(4, "uid", Text), Field(6, "controller", Bool)];
 
 const SPEC: &[Field] = &[
     Field(10, "nodeName", Text),

@@ -1,5 +1,6 @@
 //! `kubectl kapr recommend`: requests and limits from usage history.
 
+mod nodes;
 mod selection;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
+use self::nodes::Nodes;
 use self::selection::Selection;
 use crate::cli::args::formats;
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
@@ -210,7 +212,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     if args.all_values {
         preflight.include_all_values(candidates, &mut workloads).await;
     }
-    let nodes = progress::during(mode, "reading nodes", None, Box::pin(preflight.node_fill(candidates))).await;
+    let nodes = Box::pin(Nodes::read(args, session, candidates, &workloads));
+    let Nodes { fill: nodes, pools } = progress::during(mode, "reading nodes", None, nodes).await;
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
@@ -223,6 +226,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         totals: Totals::of(&workloads, &selection.other_pods),
         workloads,
         nodes,
+        pools,
         notes: selection.notes,
         is_partial: selection.is_partial,
         prices: args.prices.prices(),

@@ -6,7 +6,7 @@
 //! `recommend` drafts values, runs the real preflight on each draft that a rollout can apply, and withdraws those that
 //! it refuses. Each bound of a value names its `Rule`, by which `balance.rs` sums up what is not freed.
 //! `alternatives.rs` drafts again to tell what a flag or another HPA target would free. `room.rs` fits the higher
-//! requests of `--all-values` into quotas and nodes. `node_fill.rs` tells which resource fills the nodes first.
+//! requests of `--all-values` into quotas and nodes. `pools/` tells how many nodes could go.
 
 mod alternatives;
 mod autoscaler;
@@ -19,6 +19,7 @@ mod findings;
 mod node_fill;
 mod note;
 mod past_runs;
+pub(crate) mod pools;
 mod proposal;
 mod replacement;
 mod result;

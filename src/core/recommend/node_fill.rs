@@ -1,9 +1,9 @@
-//! Which resource fills the nodes first. Lower requests for the other one free no node.
+//! Which resource fills the nodes first, for the field `nodes` in JSON. `pools/` has what people read.
 //!
 //! - Each share is the requests of all namespaces, divided by what is allocatable.
 //! - The sums cover the nodes that run the selected workloads, or a sample of at most 32 of them.
 //! - Node pools, pod counts and other resources are not considered.
-//! - Without permission to get nodes and to list the pods of all namespaces, the lines are left out.
+//! - Without permission to get nodes and to list the pods of all namespaces, the field is null.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

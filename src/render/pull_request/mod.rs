@@ -101,6 +101,11 @@ impl Section {
         Self { is_folded: true, ..Self::list(title) }
     }
 
+    /// Adds a paragraph of Markdown after its lines, unless that is empty.
+    pub(crate) fn with_afterword(self, paragraph: &str) -> Self {
+        Self { afterword: if paragraph.is_empty() { String::new() } else { format!("\n{paragraph}\n") }, ..self }
+    }
+
     /// `subject` is Markdown, and the messages are not. Equal messages share an item, so that they crowd out no other.
     pub(crate) fn add(&mut self, subject: &str, messages: impl IntoIterator<Item = impl ToString>) {
         for message in messages {

@@ -24,6 +24,7 @@ use crate::core::rollout::fleet::starts::Start;
 use crate::core::status::report::{Prices, RequestsChange};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
+use crate::render::pools::Pools;
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
@@ -40,6 +41,8 @@ pub(crate) struct PlannedRun<'a> {
 
 /// A shorter history cannot show that a nightly peak recurs.
 const MIN_HISTORY: Duration = Duration::from_hours(48);
+
+const ONLY_RESIZES: &str = "The arrows show the resizes that are still to come.";
 
 struct Text {
     flags: ConnectionFlags,
@@ -69,6 +72,7 @@ pub(crate) fn markdown(
     problems: &[Hint],
     warnings: &[Hint],
     prices: Option<&Prices>,
+    pools: Option<&Pools>,
     flags: &ConnectionFlags,
 ) -> String {
     let flags = flags.only_context();
@@ -111,7 +115,7 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
-    text.into_document(prices, &flags.message(details_command(branches)))
+    text.into_document(prices, pools, &flags.message(details_command(branches)))
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -119,7 +123,7 @@ fn name(object: &str, context: Option<&str>) -> String {
 }
 
 impl Text {
-    fn into_document(self, prices: Option<&Prices>, details: &str) -> String {
+    fn into_document(self, prices: Option<&Prices>, pools: Option<&Pools>, details: &str) -> String {
         let Self {
             workloads,
             change,
@@ -145,18 +149,25 @@ impl Text {
         let of_jobs = changed_requests(&job_change).join(", ");
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
         let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
-        let later = [&refusals, &risks, &outcomes, &decisions, &runs, &reasons, &checks, &notes];
+        let headline = headline + &pools.map(Pools::headline).unwrap_or_default();
+        let nodes = pools.map_or(Section::list("Nodes"), |pools| pools.section(Some(ONLY_RESIZES)));
+        let later = [&refusals, &risks, &nodes, &outcomes, &decisions, &runs, &reasons, &checks, &notes];
         if namespaces.are_several() || values.size() + later.map(Section::reserved).iter().sum::<usize>() > BUDGET {
             // The values come first. The other sections get what those leave, apart from their first lines.
             let [refusals, risks] = [refusals, risks].map(|section| Section { reserve: 2_000, ..section });
-            let [outcomes, decisions] = [outcomes, decisions].map(|section| Section { reserve: 800, ..section });
+            let [nodes, outcomes, decisions] =
+                [nodes, outcomes, decisions].map(|section| Section { reserve: 800, ..section });
             let [runs, checks, notes] = [runs, checks, notes].map(|section| Section { reserve: 0, ..section });
-            let others = [&refusals, &risks, &outcomes, &decisions, &runs, &checks, &notes].map(Section::reserved);
+            let others =
+                [&refusals, &risks, &nodes, &outcomes, &decisions, &runs, &checks, &notes].map(Section::reserved);
             let room = BUDGET - headline.len() - others.iter().sum::<usize>();
             let [table, values] = namespaces.sections(room, details, &values.afterword);
-            return document(headline, &[refusals, risks, table, values, outcomes, decisions, runs, checks, notes]);
+            return document(
+                headline,
+                &[refusals, risks, table, values, nodes, outcomes, decisions, runs, checks, notes],
+            );
         }
-        document(headline, &[refusals, risks, values, outcomes, decisions, runs, reasons, checks, notes])
+        document(headline, &[refusals, risks, values, nodes, outcomes, decisions, runs, reasons, checks, notes])
     }
 
     fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>], has_problems: bool) {

@@ -1,8 +1,9 @@
 //! The recommendations as the text of a pull request.
 
-use super::{KEYS, RecommendView, balance, findings, flags, marker, nodes, rules, sidecars, totals};
+use super::{KEYS, RecommendView, balance, findings, flags, marker, rules, sidecars, totals};
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::pools::Pools;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView) -> String {
@@ -39,8 +40,9 @@ pub(crate) fn markdown(view: &RecommendView) -> String {
 
     let [namespaces, sums, held] = balance::markdown(view);
     let steps = [targets, sidecars::markdown(view), flags::markdown(view)];
-    let sections =
-        [risks, untested, evictable, values, skipped, notes].into_iter().chain(steps).chain([namespaces, sums, held]);
+    let nodes = view.pools.as_ref().map(|pools| pools.section(None));
+    let sections = [risks, untested, evictable, values].into_iter().chain(nodes).chain([skipped, notes]);
+    let sections = sections.chain(steps).chain([namespaces, sums, held]);
     document(headline(view), &sections.collect::<Vec<_>>())
 }
 
@@ -69,7 +71,5 @@ fn add_values(workload: &WorkloadRecommendation, name: &str, context: &Connectio
 fn headline(view: &RecommendView) -> String {
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
     let total = total(changed, &view.totals.change, view.prices.as_ref());
-    let Some(fill) = &view.nodes else { return total };
-
-    format!("{total}\n**Nodes:** {}.\n", prose(&nodes::lines(fill).join("; ")))
+    total + &view.pools.as_ref().map(Pools::headline).unwrap_or_default()
 }

@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 pub(crate) use self::markdown::markdown;
 pub(crate) use self::spreadsheet::csv;
 pub(crate) use self::table::table;
+use super::pools::Pools;
 use super::term::page::Page;
 use super::term::text::{plural, sanitize};
 use super::usage::charts;
@@ -49,8 +50,10 @@ pub(crate) struct RecommendView {
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
     pub totals: Totals,
-    /// `None` if the nodes cannot be read.
+    /// `None` if the nodes cannot be read, or the output does not have them.
     pub nodes: Option<NodeFill>,
+    /// `None` unless the command shows them.
+    pub pools: Option<Pools>,
     /// What could not be listed.
     pub notes: Vec<String>,
     pub prices: Option<Prices>,
@@ -158,6 +161,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
         },
         "balance": balance::json(view),
         "nodes": view.nodes.as_ref().map(nodes::json),
+        "pools": nodes::pools_json(view.pools.as_ref()),
         "savedEachMonth": view.prices.as_ref().and_then(|prices| prices.saved(change)),
         "currency": view.prices.as_ref().map(|prices| &prices.currency),
         "notes": view.notes,
@@ -298,13 +302,16 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
 fn add_summary(view: &RecommendView, wide: bool, next_steps: Vec<Hint>, page: &mut Page) {
     findings::add(view, wide || view.has_names, page);
     totals::add(view, page);
+    if !wide {
+        page.messages("not freed", balance::held_line(view));
+    }
+    if let Some(pools) = &view.pools {
+        pools.add_to(page);
+    }
     if wide {
-        page.messages("nodes", view.nodes.iter().flat_map(nodes::lines));
         page.gap();
         page.table(&balance::text(view));
         page.gap();
-    } else {
-        page.messages("not freed", balance::held_line(view));
     }
     page.hints("next", next_steps);
 }

@@ -143,6 +143,7 @@ mod tests {
             workloads: vec![workload],
             totals: Totals::default(),
             nodes: None,
+            pools: None,
             notes: Vec::new(),
             prices: None,
             usage_histories: Vec::new(),

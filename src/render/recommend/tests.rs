@@ -58,6 +58,7 @@ fn overview() -> RecommendView {
         totals: Totals::of(&workloads, &BTreeMap::new()),
         workloads,
         nodes: None,
+        pools: None,
         notes: Vec::new(),
         prices: Some(Prices { cpu: Some(Decimal::millionths(20_000_000)), memory: None, currency: None }),
         usage_histories: Vec::new(),
@@ -109,15 +110,9 @@ fn a_flag_comes_with_the_workloads_in_which_it_frees_something() {
 }
 
 #[test]
-fn every_format_says_what_fills_the_nodes() {
+fn json_says_what_fills_the_nodes() {
     let allocatable = Capacity { millicores: 8000, bytes: 32 << 30 };
     let requested = Capacity { millicores: 2000, bytes: 24 << 30 };
     let view = RecommendView { nodes: Some(NodeFill { read: 2, total: 3, allocatable, requested }), ..overview() };
-
-    for output in [text(&view, true, 80), markdown(&view)] {
-        assert!(output.contains("memory fills them first"), "{output}");
-        assert!(output.contains("2 of 3 nodes: 25% of CPU, 75% of memory"), "{output}");
-    }
     assert_eq!(json(&view)["nodes"]["fillsFirst"], "memory");
-    assert!(!text(&overview(), false, 80).contains("nodes"));
 }

@@ -203,6 +203,9 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
         // The findings have the commands of a fix.
         commands.drain(..status.next.step.commands().len());
         hints.extend(status.fix().is_none().then(|| hint![DEPLOY_AS_USUAL]));
+    } else if status.remedy.as_ref().is_some_and(|remedy| remedy.commands() == status.next.step.commands()) {
+        // The findings have the step.
+        commands.drain(..status.next.step.commands().len());
     } else if status.remedy.as_ref().is_some_and(|remedy| !remedy.is_fix()) {
         // The findings have the alternative.
         commands.truncate(status.next.step.commands().len());

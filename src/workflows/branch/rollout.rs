@@ -73,7 +73,7 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
         Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
-                print(&markdown(&[review], &[], &[error.message()], &[], None, &session.connection_flags))?;
+                print(&markdown(&[review], &[], &[error.message()], &[], None, None, &session.connection_flags))?;
             } else if rollout.dry_run != DryRun::None {
                 print_review(session, &review, None)?;
             }

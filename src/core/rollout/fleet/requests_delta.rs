@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey};
 use crate::core::preflight::plan::Plan;
 use crate::core::record::journal::Run;
 
@@ -18,10 +18,14 @@ impl RequestsDelta {
     /// The change over the pods that the steps resize.
     pub fn of(plan: &Plan) -> Self {
         let changes = plan.pods.iter().filter(|pod| pod.to_resize().is_some()).map(|pod| pod.effective);
-        changes.fold(Self::default(), |total, effective| {
-            let delta = |key| amount(effective.after.get(key)).saturating_sub(amount(effective.before.get(key)));
-            total.plus(Self { millicores: delta(ResourceKey::RequestsCpu), bytes: delta(ResourceKey::RequestsMemory) })
-        })
+        let deltas = changes.map(|effective| Self::between(effective.before.requests, effective.after.requests));
+        deltas.fold(Self::default(), Self::plus)
+    }
+
+    pub(crate) fn between(before: Amounts, after: Amounts) -> Self {
+        let [millicores, bytes] =
+            ResourceKey::REQUESTS.map(|key| amount(after.get(key)).saturating_sub(amount(before.get(key))));
+        Self { millicores, bytes }
     }
 
     /// The change in requests if the run is rolled back.

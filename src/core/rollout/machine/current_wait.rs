@@ -14,6 +14,7 @@ use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::record::journal::Stage;
 use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::observation::Observation;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
@@ -117,7 +118,9 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     } else if state == PodState::Deferred {
         WaitReason::Deferred { pods: rollout.counts.deferred, pod: name, message }
     } else if let PodProgress::AtTarget { ready_since: Some(_), .. } = pod.progress {
-        WaitReason::StayingReady { pods, min_ready: policy.min_ready }
+        let (recorded, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
+        let to_outlive = unwell::time_to_outlive(&rollout.run, recorded, view, observation.now);
+        WaitReason::StayingReady { pods, min_ready: policy.min_ready.max(to_outlive) }
     } else if state == PodState::Applied {
         WaitReason::Readiness { pods, pod: name }
     } else if is_restoring {

@@ -1,0 +1,172 @@
+//! The table of node pools, as text and as Markdown.
+
+use super::pull_request::{Section, code, prose};
+use super::term::page::Page;
+use super::term::table::{Column, Spare, Table};
+use super::term::text::plural;
+use crate::core::recommend::pools::{Dimension, NodeBound, Pool};
+
+/// The pools that run the selected pods, or why they are not known.
+#[derive(Clone, Debug)]
+pub(crate) enum Pools {
+    Read(Vec<Pool>),
+    Unreadable(String),
+}
+
+const COLUMNS: &[Column] = &[
+    Column::new("POOL"),
+    Column::new("NODES"),
+    Column::new("CPU"),
+    Column::new("MEMORY"),
+    Column::new("LIMITED BY"),
+    Column::new("COULD GO"),
+];
+
+const CAVEAT: &str = "That is an upper bound for pods that stay in their pool. It does not consider affinity, volumes, \
+                      disruption budgets, or the node autoscaler's thresholds and minimum.";
+
+impl Pools {
+    fn known(&self) -> &[Pool] {
+        if let Self::Read(pools) = self { pools } else { &[] }
+    }
+
+    /// What belongs beside a saving: that it removes no node, and what keeps them. `None` if that is not certain.
+    pub(crate) fn lack_of_saving(&self) -> Option<String> {
+        let bounds = self.known().iter().map(|pool| pool.bound.as_ref()).collect::<Option<Vec<_>>>()?;
+        let frees_requests = self.known().iter().any(frees_requests);
+        if !frees_requests || bounds.iter().any(|bound| bound.could_go > bound.could_go_today) {
+            return None;
+        }
+
+        let further = if bounds.iter().any(|bound| bound.could_go > 0) { " further" } else { "" };
+        let (largest, bound) = self.known().iter().zip(bounds).max_by_key(|(pool, _)| pool.nodes)?;
+        let of_pool = if largest.name.is_empty() { "them".to_owned() } else { format!("those of {}", largest.name) };
+        let keeper = match bound.limited_by {
+            _ if largest.nodes - bound.could_go == 1 => {
+                return Some(format!("no{further} node can go: the pods already fit on one"));
+            }
+            Dimension::Cpu => "CPU requests keep",
+            Dimension::Memory => "memory requests keep",
+            Dimension::Pods => "the number of pods keeps",
+        };
+        Some(format!("no{further} node can go: {keeper} {of_pool}, above all for {}", bound.largest.join(", ")))
+    }
+
+    pub(crate) fn add_to(&self, page: &mut Page) {
+        if let Self::Unreadable(reason) = self {
+            page.messages("nodes", [format!("not shown: {reason}")]);
+        }
+        if self.known().is_empty() {
+            return;
+        }
+
+        let mut table = Table::new(COLUMNS, false);
+        self.known().iter().for_each(|pool| table.row(cells(pool)));
+        table.fit(page.line_width(), Spare { columns: &[], prose: &["POOL"] });
+        page.gap();
+        page.table(&table);
+        if self.promises_nodes() {
+            page.line(CAVEAT);
+        }
+        page.gap();
+    }
+
+    /// `omission` is a sentence about values that the table does not have.
+    pub(crate) fn section(&self, omission: Option<&str>) -> Section {
+        if let Self::Unreadable(reason) = self {
+            let mut section = Section::list("Nodes");
+            section.add("Not shown", [reason]);
+            return section;
+        }
+
+        let mut section = Section::table("Nodes", &["Pool", "Nodes", "CPU", "Memory", "Limited by", "Could go"]);
+        for pool in self.known() {
+            let [name, nodes, cpu, memory, limit, could_go] = cells(pool);
+            let name = if name.is_empty() { "no label".to_owned() } else { code(&name) };
+            section.row(&[&name, &nodes, &cpu, &memory, &limit, &could_go]);
+        }
+        let sentences = self.promises_nodes().then_some(CAVEAT).into_iter().chain(omission);
+        section.with_afterword(&sentences.collect::<Vec<_>>().join(" "))
+    }
+
+    /// A paragraph for the total of a pull request, or nothing.
+    pub(crate) fn headline(&self) -> String {
+        self.lack_of_saving().map(|text| format!("\n**Nodes:** {}.\n", prose(&text))).unwrap_or_default()
+    }
+
+    fn promises_nodes(&self) -> bool {
+        self.known().iter().filter_map(|pool| pool.bound.as_ref()).any(|bound| bound.could_go > 0)
+    }
+}
+
+const fn frees_requests(pool: &Pool) -> bool {
+    pool.after.millicores < pool.before.millicores || pool.after.bytes < pool.before.bytes
+}
+
+fn cells(pool: &Pool) -> [String; 6] {
+    let limit = pool.bound.as_ref().map_or("-", |bound| match bound.limited_by {
+        Dimension::Cpu => "CPU",
+        Dimension::Memory => "memory",
+        Dimension::Pods => "pods",
+    });
+    let could_go = pool.bound.as_ref().map_or_else(|| "unknown: mixed sizes".to_owned(), could_go);
+    let [cpu, memory] = [Dimension::Cpu, Dimension::Memory].map(|dimension| shares(pool, dimension));
+    [pool.name.clone(), pool.nodes.to_string(), cpu, memory, limit.to_owned(), could_go]
+}
+
+fn could_go(bound: &NodeBound) -> String {
+    match *bound {
+        NodeBound { lacking: lacking @ 1.., .. } => {
+            format!("lacks {}", plural(usize::try_from(lacking).unwrap_or(usize::MAX), "node"))
+        }
+        NodeBound { could_go: 0, .. } => "0".to_owned(),
+        NodeBound { could_go, could_go_today, .. } => format!("at most {could_go} ({could_go_today} today)"),
+    }
+}
+
+/// `79% → 31%`, or `65%`.
+fn shares(pool: &Pool, dimension: Dimension) -> String {
+    let whole = u128::from(pool.allocatable.get(dimension)).max(1);
+    let [before, after] =
+        [pool.before, pool.after].map(|load| (u128::from(load.get(dimension)) * 100 + whole / 2) / whole);
+    if before == after { format!("{before}%") } else { format!("{before}% → {after}%") }
+}
+
+#[cfg(test)]
+mod tests {
+    use insta::assert_snapshot;
+
+    use super::*;
+    use crate::core::recommend::pools::Load;
+
+    /// Its CPU requests go from 79% to `cpu_after`.
+    fn pool(name: &str, cpu_after: u64, [could_go, could_go_today, lacking]: [u64; 3]) -> Pool {
+        let largest = vec!["shop/search".into(), "shop/cart".into()];
+        Pool {
+            name: name.to_owned(),
+            nodes: 13,
+            allocatable: Load { millicores: 100, bytes: 100, pods: 100 },
+            before: Load { millicores: 79, bytes: 64, pods: 10 },
+            after: Load { millicores: cpu_after, bytes: 48, pods: 10 },
+            bound: Some(NodeBound { limited_by: Dimension::Memory, largest, could_go, could_go_today, lacking }),
+        }
+    }
+
+    #[test]
+    fn the_table_fits_80_columns() {
+        let mixed = Pool { bound: None, ..pool("", 79, [0; 3]) };
+        let pools = vec![pool("general", 31, [5, 2, 0]), pool("eks-runners-20270104000000001", 120, [0, 0, 3]), mixed];
+        let mut page = Page::new(80);
+        Pools::Read(pools).add_to(&mut page);
+        assert_snapshot!(page.into_text());
+    }
+
+    #[test]
+    fn a_saving_without_a_node_names_what_keeps_them() {
+        let text = |counts| Pools::Read(vec![pool("general", 31, counts)]).lack_of_saving();
+        let reason = "node can go: memory requests keep those of general, above all for shop/search, shop/cart";
+        assert_eq!(text([0, 0, 0]), Some(format!("no {reason}")));
+        assert_eq!(text([2, 2, 0]), Some(format!("no further {reason}")));
+        assert_eq!(text([3, 2, 0]), None);
+    }
+}
