@@ -154,6 +154,7 @@ fn started_rollout(count: usize) -> Rollout {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        crash_looping: [].into(),
         rescue: None,
         overruled: [].into(),
         not_admitted: None,

@@ -91,6 +91,7 @@ pub(crate) fn run_started() -> RunStarted {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        crash_looping: [].into(),
         rescue: None,
         overruled: [].into(),
         not_admitted: None,

@@ -71,9 +71,10 @@ impl PreflightRunner<'_> {
             candidate.pod_template = manifest.map(|mut manifest| manifest["spec"]["template"].take());
         }
         let note = match hpas {
-            Ok(hpas) => candidate.add_hpas(hpas).first().map(|missing| {
-                format!("{missing}; these values do not allow for its target, so add that request first")
-            }),
+            Ok(hpas) => {
+                candidate.add_hpas(hpas);
+                candidate.missing_requests.first().map(|missing| format!("{missing}; add that request first"))
+            }
             Err(error) => Some(format!("not checked: {error}")),
         };
         Ok((candidate, note))

@@ -22,8 +22,9 @@ const COLUMNS: &[Column] = &[
     Column::new("COULD GO"),
 ];
 
-const CAVEAT: &str = "That is an upper bound for pods that stay in their pool. It does not consider affinity, volumes, \
-                      disruption budgets, or the node autoscaler's thresholds and minimum.";
+const CAVEAT: &str = "The nodes in parentheses could go without the change. Both are upper bounds, which do not \
+                      consider pending pods, affinity, volumes, disruption budgets, or the \
+                      node autoscaler's thresholds and minimum.";
 
 impl Pools {
     fn known(&self) -> &[Pool] {
@@ -38,18 +39,24 @@ impl Pools {
             return None;
         }
 
-        let further = if bounds.iter().any(|bound| bound.could_go > 0) { " further" } else { "" };
+        // Two equal upper bounds do not prove that the same number of nodes can go.
+        let is_certain = self
+            .known()
+            .iter()
+            .zip(&bounds)
+            .all(|(pool, bound)| bound.could_go == 0 || pool.nodes - bound.could_go == 1);
+        let verdict = if is_certain { "these values free no node" } else { "these values may free no node" };
         let (largest, bound) = self.known().iter().zip(bounds).max_by_key(|(pool, _)| pool.nodes)?;
         let of_pool = if largest.name.is_empty() { "them".to_owned() } else { format!("those of {}", largest.name) };
         let keeper = match bound.limited_by {
             _ if largest.nodes - bound.could_go == 1 => {
-                return Some(format!("no{further} node can go: the pods already fit on one"));
+                return Some(format!("{verdict}: the pods already fit on one"));
             }
             Dimension::Cpu => "CPU requests keep",
             Dimension::Memory => "memory requests keep",
             Dimension::Pods => "the number of pods keeps",
         };
-        Some(format!("no{further} node can go: {keeper} {of_pool}, above all for {}", bound.largest.join(", ")))
+        Some(format!("{verdict}: {keeper} {of_pool}, above all for {}", bound.largest.join(", ")))
     }
 
     pub(crate) fn add_to(&self, page: &mut Page) {
@@ -82,7 +89,7 @@ impl Pools {
         let mut section = Section::table("Nodes", &["Pool", "Nodes", "CPU", "Memory", "Limited by", "Could go"]);
         for pool in self.known() {
             let [name, nodes, cpu, memory, limit, could_go] = cells(pool);
-            let name = if name.is_empty() { "no label".to_owned() } else { code(&name) };
+            let name = if name.is_empty() { code("<none>") } else { code(&name) };
             section.row(&[&name, &nodes, &cpu, &memory, &limit, &could_go]);
         }
         let sentences = self.promises_nodes().then_some(CAVEAT).into_iter().chain(omission);
@@ -164,9 +171,9 @@ mod tests {
     #[test]
     fn a_saving_without_a_node_names_what_keeps_them() {
         let text = |counts| Pools::Read(vec![pool("general", 31, counts)]).lack_of_saving();
-        let reason = "node can go: memory requests keep those of general, above all for shop/search, shop/cart";
-        assert_eq!(text([0, 0, 0]), Some(format!("no {reason}")));
-        assert_eq!(text([2, 2, 0]), Some(format!("no further {reason}")));
+        let reason = "free no node: memory requests keep those of general, above all for shop/search, shop/cart";
+        assert_eq!(text([0, 0, 0]), Some(format!("these values {reason}")));
+        assert_eq!(text([2, 2, 0]), Some(format!("these values may {reason}")));
         assert_eq!(text([3, 2, 0]), None);
     }
 }

@@ -139,6 +139,7 @@ impl RecordBuilder {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            crash_looping: [].into(),
             rescue: None,
             overruled: [].into(),
             not_admitted: None,

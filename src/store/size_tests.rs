@@ -64,6 +64,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        crash_looping: [].into(),
         rescue: None,
         overruled: [].into(),
         not_admitted: None,

@@ -7,9 +7,12 @@ use crate::core::model::workload::hpa::{Hpa, TargetShift, UtilizationTarget};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 
 impl RunSpec {
-    /// Puts the HPAs of the merge in place of the live ones, if the run's branch changes them.
+    /// Puts the HPAs of the merge in place of the live ones, if the run's branch changes them. One that is gone from the
+    /// workload's files may only have moved, so it still counts.
     pub(crate) fn forecast_with_merge(&self, workload: &mut WorkloadView) {
-        let Some(declared) = self.branch.as_ref().and_then(|branch| branch.new_autoscalers.as_ref()) else { return };
+        let declared = self.branch.as_ref().and_then(|branch| branch.new_autoscalers.as_ref());
+        let Some(declared) = declared.filter(|declared| !declared.is_empty()) else { return };
+
         let live = workload.hpas().cloned().collect::<Vec<_>>();
         let merged = declared.iter().map(|hpa| hpa.clone().with_status_of(&live, workload.replicas));
 

@@ -383,6 +383,7 @@ impl PreflightReport {
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             restarting: self.safety.restarting.clone(),
+            crash_looping: self.safety.crash_looping.clone(),
             rescue: self.safety.rescue.clone(),
             overruled: self.safety.overruled.clone(),
             resized_by_hand: self.safety.by_hand.values.clone(),

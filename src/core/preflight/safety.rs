@@ -33,6 +33,8 @@ pub struct SafetyChecks {
     pub unhealthy: Vec<UnhealthyPod>,
     /// The containers that have recently restarted in any pod.
     pub restarting: BTreeSet<Box<str>>,
+    /// Those of them that have exited just now.
+    pub crash_looping: BTreeSet<Box<str>>,
     /// Set if the run only raises values, including a memory limit.
     pub rescue: Option<Rescue>,
     /// The values that were proposed on the branch, and that a reviewer has raised.

@@ -25,6 +25,7 @@ use super::sizing::Sizing;
 use crate::core::analysis::usage::UsageSummary;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::hpa::{AverageValueTarget, Hpa, UtilizationTarget, limit_of};
+use crate::core::model::workload::missing_request::MissingRequest;
 
 /// The lowest request of each container that `hpa` measures. It is `u64::MAX` if the request must not be lowered.
 /// `requests` has every container of a pod, with the values that it gets if none is lowered.
@@ -66,6 +67,11 @@ pub(super) fn floors(
         measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
     };
     hpa.targets.iter().flat_map(of_target).collect()
+}
+
+/// The floor of the other requests, which would make the HPA add pods as soon as it can scale.
+pub(super) fn until_repaired(missing: &MissingRequest) -> Proposal {
+    Proposal::new(u64::MAX, format!("not lowered until {} can scale on it", missing.by)).by(Rule::HpaUtilization)
 }
 
 pub(super) fn most_replicas(hpa: &Hpa) -> u64 {

@@ -75,6 +75,8 @@ pub struct Candidate {
     pub(super) pods: Vec<PodView>,
     /// The pod template, if it stands in for the pods: of a `CronJob`, or of a workload that is scaled to zero.
     pub(crate) pod_template: Option<Value>,
+    /// Those that keep its HPAs from scaling.
+    pub(crate) missing_requests: Vec<MissingRequest>,
     /// It was named on the command line.
     pub(crate) is_named: bool,
     /// The tool that deploys its manifest.
@@ -98,6 +100,7 @@ impl Candidate {
             names,
             pods,
             pod_template: None,
+            missing_requests: Vec::new(),
             is_named: false,
             managed_by,
             annotations,
@@ -120,6 +123,7 @@ impl Candidate {
             names,
             pods: Vec::new(),
             pod_template,
+            missing_requests: Vec::new(),
             is_named: false,
             managed_by: None,
             annotations: TeamAnnotations::default(),
@@ -143,6 +147,7 @@ impl Candidate {
                 names,
                 pods,
                 pod_template: None,
+                missing_requests: Vec::new(),
                 managed_by: None,
                 is_named: false,
                 annotations: TeamAnnotations::default(),
@@ -187,20 +192,18 @@ impl Candidate {
         self.workload().filter(|_| self.pod_template.is_none() && self.operator().is_none_or(accepts))
     }
 
-    /// A target that cannot scale the pods bounds no value. Returns the requests that such targets lack.
-    pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) -> Vec<MissingRequest> {
-        let Controller::Workload(workload) = &mut self.controller else { return Vec::new() };
-        let mut all_missing = Vec::new();
+    /// A target that cannot scale the pods is replaced by the request that it lacks.
+    pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) {
+        let Controller::Workload(workload) = &mut self.controller else { return };
         for mut hpa in hpas {
             for target in std::mem::take(&mut hpa.targets) {
                 match self.pods.iter().find_map(|pod| hpa.missing_in(&target, pod)) {
-                    Some(missing) => all_missing.push(missing),
+                    Some(missing) => self.missing_requests.push(missing),
                     None => hpa.targets.push(target),
                 }
             }
             workload.conflicting_controllers.push(ConflictingController::Hpa(hpa));
         }
-        all_missing
     }
 
     pub(super) fn hpas(&self) -> impl Iterator<Item = &Hpa> {

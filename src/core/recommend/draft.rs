@@ -310,6 +310,9 @@ impl Candidate {
             for (name, sizing) in &mut *sizings {
                 let own = floors.iter().filter(|(container, ..)| container == name);
                 sizing.autoscaled = own.map(|(_, key, floor)| (*key, floor.clone())).collect();
+                sizing
+                    .autoscaled
+                    .extend(self.missing_requests.iter().map(|one| (one.key, autoscaler::until_repaired(one))));
                 let values = requests.entry(name.clone()).or_default();
                 for (key, proposal) in sizing.proposals() {
                     values.set(key, sizing.current.get(key).map(|_| proposal.value));

@@ -52,6 +52,7 @@ fn jvm_heap(max: MaxHeap) -> Heap {
         variable: None,
         max,
         may_be_larger: false,
+        initial: None,
         origin: Origin::default(),
     }
 }
@@ -264,7 +265,7 @@ fn the_deciding_bound_is_the_reason() {
     let reason = |fixture: &Fixture| fixture.draft().containers[0].reasons[&ResourceKey::LimitsMemory].clone();
     assert_eq!(reason(&fixture), "peak usage 400Mi + 25%");
     fixture.deny(&"a".repeat(64), testing::containers(&[("app", "limits.memory=512Mi")]));
-    assert!(reason(&fixture).starts_with("not lowered until 1970-04-01: the cut to 512Mi in run 4 was denied"));
+    assert!(reason(&fixture).starts_with("not lowered until 1970-04-01: the decrease to 512Mi in run 4 was denied"));
     fixture.now += Duration::from_hours(90 * 24);
     assert_eq!(reason(&fixture), "run 4 was denied for an OOM kill at 512Mi + 25%");
     fixture.heap = Some(1024 * MIB);

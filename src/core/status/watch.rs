@@ -260,6 +260,7 @@ mod tests {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            crash_looping: [].into(),
             rescue: None,
             overruled: [].into(),
             not_admitted: None,

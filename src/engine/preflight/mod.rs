@@ -84,6 +84,15 @@ pub enum PreflightDepth {
     Run,
 }
 
+impl PreflightDepth {
+    /// A plan is for the merge. A canary runs before it, and so under the live HPA.
+    fn choose_autoscalers(self, spec: &RunSpec, workload: &mut WorkloadView) {
+        if self != Self::Run {
+            spec.forecast_with_merge(workload);
+        }
+    }
+}
+
 /// Why preflight could not finish.
 #[derive(Debug)]
 pub enum PreflightFailure {
@@ -136,7 +145,7 @@ impl PreflightRunner<'_> {
         let (controllers, pods, record) =
             tokio::join!(controllers, self.cluster.cached_pods(&workload), self.record(&workload, depth));
         workload.conflicting_controllers.extend(controllers);
-        spec.forecast_with_merge(&mut workload);
+        depth.choose_autoscalers(spec, &mut workload);
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
         let safety = self.safety_checks(&workload, &record, &pods, spec).await?;

@@ -18,7 +18,7 @@ use crate::core::preflight::safety::{SafetyChecks, startup_note};
 use crate::core::preflight::startup;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::record::evidence::recheck::{EVICTED, OOM_KILLED};
-use crate::core::record::evidence::restarting::restarting_containers;
+use crate::core::record::evidence::restarting::{JUST_NOW, RECENT, restarting_containers};
 use crate::core::record::journal::{Record, Rescue, Run};
 use crate::core::record::persist::{Persist, PolicyType};
 use crate::core::record::standing::Standing;
@@ -81,7 +81,8 @@ impl PreflightRunner<'_> {
             }),
             overruled: branch.map(|branch| branch.overruled(&standing.timelines)).unwrap_or_default(),
             rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
-            restarting: restarting_containers(&runs, owned, now),
+            crash_looping: restarting_containers(&runs, owned.clone(), now, JUST_NOW),
+            restarting: restarting_containers(&runs, owned, now, RECENT),
             unhealthy,
         })
     }

@@ -17,7 +17,7 @@ use super::term::text;
 use super::usage;
 use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::operator_owner;
 
 use crate::core::preflight::error::PreflightError;
@@ -341,8 +341,14 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
     page.messages("blocked", &errors);
+    page.hints("remedy", errors.iter().filter_map(hazard_remedy));
     page.messages("note", preflight.side_effect_warnings(spec));
     page.messages("rollback", preflight.rollback_warning());
+}
+
+fn hazard_remedy(error: &PreflightError) -> Option<Hint> {
+    let PreflightError::Hazard { workload, hazard } = error else { return None };
+    hazard.remedy(workload)
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.

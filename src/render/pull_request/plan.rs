@@ -13,6 +13,7 @@ use crate::core::model::resources::{ContainerResources, Slot, format_values};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::objection::Unvalidated;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -42,7 +43,7 @@ pub(crate) struct PlannedRun<'a> {
 /// A shorter history cannot show that a nightly peak recurs.
 const MIN_HISTORY: Duration = Duration::from_hours(48);
 
-const ONLY_RESIZES: &str = "The arrows show the resizes that are still to come.";
+const ONLY_RESIZES: &str = "The table counts only the resizes that are still to come.";
 
 struct Text {
     flags: ConnectionFlags,
@@ -359,7 +360,10 @@ impl Text {
         // The decision has the gate's own refusal.
         let errors =
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
-        let errors = errors.map(|error| self.flags.message(&error));
+        let errors = errors.map(|error| match error {
+            PreflightError::Hazard { hazard, .. } => self.flags.message(hazard.with_remedy()),
+            other => self.flags.message(&other),
+        });
         match start {
             Start::NothingToDo => self.notes.add(name, errors),
             // The warnings of the whole plan have the reason.

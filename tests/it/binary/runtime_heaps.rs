@@ -57,7 +57,7 @@ async fn a_raised_limit_does_not_grow_the_heap() {
     let planned = run(&workdir, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     let want = "container app: Node.js will not use the higher limit: the heap stays at 64Mi \
-                (--max-old-space-size); to let it grow, first keep the limit, and then deploy \
+                (--max-old-space-size); to let it grow, first adopt the limit, and then deploy \
                 --max-old-space-size=128 in the container's command";
     assert_eq!(plan["notes"], json!([want, NO_ANALYSIS_NOTE]));
     cluster.assert_untouched();

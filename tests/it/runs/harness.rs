@@ -317,6 +317,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        crash_looping: [].into(),
         rescue: None,
         overruled: [].into(),
         not_admitted: None,

@@ -78,3 +78,44 @@ async fn a_container_that_has_recovered_delays_no_raise() {
     let (exit_code, output) = cluster.run("rollout deployment/web --set limits.memory=2Gi --yes").await;
     assert!(exit_code == 0 && start.elapsed() < LIFE, "{:?}: {output:?}", start.elapsed());
 }
+
+/// One pod has had an exit, which excuses only the old process of a pod that has been stable since.
+#[rstest]
+#[case::long_ago(Duration::from_hours(20), 0)]
+#[case::in_another_pod(Duration::from_mins(1), 3)]
+#[tokio::test(start_paused = true)]
+async fn a_harmful_raise_stops_at_a_stable_canary(#[case] since_exit: Duration, #[case] exited: usize) {
+    let cluster = Cluster::web(4).await;
+    let (_, plan) = cluster.run("plan deployment/web --set limits.memory=2Gi -o json").await;
+    let plan = serde_json::from_str::<Value>(&plan.stdout).unwrap();
+    let order = items(&plan["pods"]).iter().map(|pod| text(&pod["name"])).collect::<Vec<_>>();
+    cluster.sandbox.crash(NAMESPACE, order[exited]);
+    sleep(since_exit).await;
+
+    let harm = async {
+        for _ in 0..2 {
+            sleep(Duration::from_secs(15)).await;
+            cluster.sandbox.crash(NAMESPACE, order[0]);
+        }
+    };
+    let rollout = cluster.run("rollout deployment/web --set limits.memory=2Gi --pause 1m --yes");
+    let ((exit_code, output), ()) = tokio::join!(rollout, harm);
+
+    let view = cluster.sandbox.view();
+    let pods = view.list("pods", NAMESPACE);
+    let raised = pods.iter().filter(|pod| pod["spec"]["containers"][0]["resources"]["limits"]["memory"] == "2Gi");
+    assert_eq!((exit_code, raised.count()), (3, 0), "{output:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_does_not_succeed_while_the_crashes_go_on() {
+    let cluster = Cluster::restarting(1).await;
+    for _ in 0..2 {
+        let rollout = cluster.run("rollout deployment/web --set limits.memory=2Gi --yes");
+        let ((exit_code, output), ()) = tokio::join!(rollout, cluster.crash(2));
+        assert_eq!(exit_code, 8, "{output:?}");
+        while cluster.first_pod()["status"]["containerStatuses"][0]["ready"] != true {
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}

@@ -108,12 +108,13 @@ impl Hazard {
 
     fn remedy_by_hand(&self) -> Option<String> {
         match &self.evidence {
-            Evidence::Heap { deploy: Some(deploy), .. } => {
-                Some(format!("the setting follows the limit at the next start; to lower both, {deploy}"))
+            Evidence::Heap { deploy: Some(deploy), check, .. } => {
+                let risk = if check.was_tight() { ", and leaves little headroom at any limit" } else { "" };
+                Some(format!("the setting follows the limit at the next start{risk}; to lower both, {deploy}"))
             }
             Evidence::Heap { check, .. } => {
                 let limit = format_safe_limit(check.heap.max.bytes()?);
-                let edit = check.fitting_edit().map(|edit| format!("{edit}, which is the most that fits"));
+                let edit = check.fitting_edit().map(|edit| format!("the largest setting that fits: {edit}"));
                 let edit = edit.unwrap_or_else(|| "a lower setting".to_owned());
                 Some(format!("set the limit to {limit} or more, or first deploy {edit}"))
             }

@@ -159,6 +159,7 @@ fn container_heaps(container: &Value, maps: &ConfigMaps, start_limit: Option<u64
             variable: None,
             max,
             may_be_larger: false,
+            initial: None,
             origin: Origin::default(),
         });
     }

@@ -102,6 +102,7 @@ fn heap_of(setting: &'static str, max: MaxHeap) -> Heap {
         variable: None,
         max,
         may_be_larger: false,
+        initial: None,
         origin: Origin::default(),
     }
 }

@@ -75,6 +75,11 @@ impl HeapCheck {
         self.heap.setting_label()
     }
 
+    /// Whether even the present limit leaves less than the safe headroom. A Go runtime's limit covers all of its memory.
+    pub(crate) fn was_tight(&self) -> bool {
+        self.heap.reserved().zip(self.before).is_some_and(|(heap, before)| before < safe_limit(heap))
+    }
+
     pub(crate) fn is_lowered(&self) -> bool {
         self.before.is_none_or(|before| self.after < before)
     }
@@ -144,7 +149,7 @@ impl HeapCheck {
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
         let until = if self.heap.changes_with_limit() { " until its next start" } else { "" };
         let edit =
-            self.growing_edit().map(|edit| format!("; to let it grow, first keep the limit, and then deploy {edit}"));
+            self.growing_edit().map(|edit| format!("; to let it grow, first adopt the limit, and then deploy {edit}"));
         Some(format!(
             "{runtime} will not use the higher limit{until}: {resource} stays at {size} ({}){}",
             self.setting_label(),

@@ -16,6 +16,7 @@ pub(super) fn heap(command: &Command) -> Option<Heap> {
         variable: None,
         max,
         may_be_larger: false,
+        initial: None,
         origin: Origin::default(),
     })
 }

@@ -88,6 +88,9 @@ pub struct Heap {
     /// Options that could not be resolved may override the setting.
     #[serde(skip)]
     pub may_be_larger: bool,
+    /// A JVM's `-Xms` in bytes, if it also has a fixed maximum. It does not start with a maximum below that.
+    #[serde(skip)]
+    pub initial: Option<u64>,
     #[serde(skip)]
     pub origin: Origin,
 }

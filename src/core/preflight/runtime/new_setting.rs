@@ -25,7 +25,9 @@ impl Heap {
         if mebibytes == 0 || self.is_default() || self.changes_with_limit() {
             return None;
         }
-        Some(format!("{} in {}", self.with_size(mebibytes)?, self.place()))
+        let edit = format!("{} in {}", self.with_size(mebibytes)?, self.place());
+        let starts_larger = self.initial.is_some_and(|initial| initial > mebibytes * MIB);
+        Some(if starts_larger { format!("{edit}, and -Xms{mebibytes}m") } else { edit })
     }
 
     fn with_size(&self, mebibytes: u64) -> Option<String> {
@@ -101,10 +103,13 @@ mod tests {
         assert_eq!(check(container, 768).growing_edit().as_deref(), Some(want));
     }
 
-    #[test]
-    fn the_largest_setting_that_fits_leaves_the_headroom() {
-        let edit = check(variable("JAVA_TOOL_OPTIONS", "-Xmx384m"), 256).fitting_edit();
-        assert_eq!(edit.as_deref(), Some("-Xmx204m in JAVA_TOOL_OPTIONS"));
+    #[rstest]
+    #[case("-Xmx384m", "-Xmx204m in JAVA_TOOL_OPTIONS")]
+    #[case("-Xms128m -Xmx384m", "-Xmx204m in JAVA_TOOL_OPTIONS")]
+    #[case("-Xms384m -Xmx384m", "-Xmx204m in JAVA_TOOL_OPTIONS, and -Xms204m")]
+    fn the_largest_setting_that_fits_leaves_the_headroom(#[case] options: &str, #[case] want: &str) {
+        let edit = check(variable("JAVA_TOOL_OPTIONS", options), 256).fitting_edit();
+        assert_eq!(edit.as_deref(), Some(want));
     }
 
     #[rstest]

@@ -30,6 +30,7 @@ pub(super) fn default_heap(command: &Command, limit: Option<u64>) -> Option<Heap
         variable: None,
         max,
         may_be_larger: false,
+        initial: None,
         origin: Origin::default(),
     })
 }

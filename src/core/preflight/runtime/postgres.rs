@@ -52,6 +52,7 @@ fn buffers(text: &str) -> Heap {
         variable: None,
         max,
         may_be_larger: false,
+        initial: None,
         origin: Origin::default(),
     }
 }

@@ -215,6 +215,7 @@ impl<'a> Setting<'a> {
             variable,
             max,
             may_be_larger: false,
+            initial: None,
             origin: Origin::default(),
         }
     }
@@ -278,7 +279,8 @@ fn jvm(command: &Command, values: &Variables, passed: Vec<RuntimeOption<'_>>, li
     });
     // Without an explicit maximum, an unknown initial heap may raise the computed one.
     let unresolved = unresolved.or(initial.filter(|initial| size.is_none() && initial.value.is_err()));
-    let from_size = size.map(|size| size.heap(Runtime::Jvm, MaxHeap::Bytes));
+    let initial = initial.and_then(|initial| initial.value.ok());
+    let from_size = size.map(|size| Heap { initial, ..size.heap(Runtime::Jvm, MaxHeap::Bytes) });
     apply_unresolved(Runtime::Jvm, from_size.or(from_percentage), unresolved)
 }
 

@@ -19,20 +19,24 @@ use crate::core::record::journal::RunSummary;
 use crate::core::record::run::cause::Cause;
 
 /// Covers a container that fails at each daily peak.
-const RECENT: Duration = Duration::from_hours(24);
+pub(crate) const RECENT: Duration = Duration::from_hours(24);
 
-/// The containers that have recently terminated in any of the pods, other than through one of the earlier `runs`.
+/// Covers the kubelet's longest back-off, and a process that lives for some minutes.
+pub(crate) const JUST_NOW: Duration = Duration::from_mins(15);
+
+/// The containers that have terminated `within` that time in any of the pods, other than through one of the earlier `runs`.
 pub(crate) fn restarting_containers<'a>(
     runs: &[RunSummary],
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
+    within: Duration,
 ) -> BTreeSet<Box<str>> {
     let containers = pods.flat_map(|pod| &pod.containers);
-    let restarting = containers.filter(|(name, container)| is_restarting(runs, name, container, now));
+    let restarting = containers.filter(|(name, container)| is_restarting(runs, name, container, now, within));
     restarting.map(|(name, _)| (**name).into()).collect()
 }
 
-fn is_restarting(runs: &[RunSummary], name: &str, container: &ContainerView, now: Timestamp) -> bool {
+fn is_restarting(runs: &[RunSummary], name: &str, container: &ContainerView, now: Timestamp, within: Duration) -> bool {
     let Some(exit) = container.last_termination() else { return false };
     let Some(at) = exit.finished_at else { return false };
     let is_caused_by = |run: &RunSummary| {
@@ -42,7 +46,7 @@ fn is_restarting(runs: &[RunSummary], name: &str, container: &ContainerView, now
         let is_for_resize = container.restarts_for(values) && !exit.is_oom_kill();
         is_during_run && (is_for_resize || run.outcome.cause().is_some_and(Cause::denies_revision))
     };
-    container.role != ContainerRole::Init && elapsed(at, now) <= RECENT && !runs.iter().any(is_caused_by)
+    container.role != ContainerRole::Init && elapsed(at, now) <= within && !runs.iter().any(is_caused_by)
 }
 
 #[cfg(test)]
@@ -80,7 +84,7 @@ mod tests {
             Some(ContainerTermination { reason: "Error".into(), exit_code: 1, started_at: None, finished_at });
         app.restarts_on.cpu = restarts_on_cpu;
         let now = Timestamp::constant(second + hours_ago * 3600, 0);
-        let restarting = restarting_containers(&[RunSummary { outcome, ..run }], std::iter::once(&view), now);
+        let restarting = restarting_containers(&[RunSummary { outcome, ..run }], std::iter::once(&view), now, RECENT);
         assert_eq!(restarting.contains("app"), counts);
     }
 }

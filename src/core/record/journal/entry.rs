@@ -239,6 +239,9 @@ pub struct RunStarted {
     /// The containers that had recently restarted in any pod.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<Box<str>>,
+    /// Those of them that had exited just before the run.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub crash_looping: BTreeSet<Box<str>>,
     /// Set if the run only raises values, including a memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rescue: Option<Rescue>,

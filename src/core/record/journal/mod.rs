@@ -252,6 +252,7 @@ impl Record {
             history: Vec::new(),
             has_pod_level_resources: !workload.pod_level.is_empty(),
             restarting: [].into(),
+            crash_looping: [].into(),
             rescue: None,
             overruled: [].into(),
             not_admitted: None,

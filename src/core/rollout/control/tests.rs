@@ -32,6 +32,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         reference: None,
         has_pod_level_resources: false,
         restarting: [].into(),
+        crash_looping: [].into(),
         rescue: None,
         overruled: [].into(),
         not_admitted: None,

@@ -112,6 +112,7 @@ impl FakeCluster {
             reference: None,
             has_pod_level_resources: false,
             restarting: [].into(),
+            crash_looping: [].into(),
             rescue: None,
             overruled: [].into(),
             not_admitted: None,

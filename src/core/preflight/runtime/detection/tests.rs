@@ -79,7 +79,7 @@ fn a_size_is_compared_with_the_new_limit() {
     assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, NO_RESTART), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
     assert_snapshot!(resize_to("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     assert_snapshot!(resize_to("limits.memory=640Mi"), @"");
-    assert_snapshot!(resize_to("limits.memory=2Gi"), @"container app: the JVM will not use the higher limit: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS); to let it grow, first keep the limit, and then deploy -Xmx1024m in JAVA_TOOL_OPTIONS");
+    assert_snapshot!(resize_to("limits.memory=2Gi"), @"container app: the JVM will not use the higher limit: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS); to let it grow, first adopt the limit, and then deploy -Xmx1024m in JAVA_TOOL_OPTIONS");
     assert_snapshot!(resize_to("requests.memory=128Mi"), @"");
 }
 

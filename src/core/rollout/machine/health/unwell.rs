@@ -7,7 +7,8 @@
 //! - Such a pod is no canary: its step takes another one, and no analysis counts it. Without a healthy pod, nothing is
 //!   persisted.
 //! - If all healthy pods had the values already, the exit code is 0, with a warning.
-//! - A container that begins to crash fails the run as usual.
+//! - A container that begins to crash fails the run as usual. So does one that was not crash-looping in its own pod, as
+//!   soon as a process fails that started with the new values.
 //! - If the last step leaves pods out and any pod is ready, the unhealthy ones are skipped.
 //!
 //! A pod that was unschedulable before the run, or whose init container is being OOM-killed, is awaited for 20 seconds
@@ -42,9 +43,29 @@ pub(crate) fn treatment(run: &Run, view: &PodView) -> UnwellPods {
 }
 
 /// Whether the container had been crashing before its resize.
-pub(crate) fn is_as_before(run: &Run, recorded: &RecordedPod, unhealthy: &Unhealthy) -> bool {
+pub(crate) fn is_as_before(run: &Run, recorded: &RecordedPod, view: &PodView, unhealthy: &Unhealthy) -> bool {
     let name = unhealthy.container.as_str();
-    (recorded.was_unwell && recorded.restarts.contains_key(name)) || may_crash_again(run, recorded, name)
+    (recorded.was_unwell && recorded.restarts.contains_key(name)) || is_excused(run, recorded, view, name)
+}
+
+/// Whether the pod's trouble is no sign of harm, however long it lasts.
+pub(crate) fn was_failing(run: &Run, recorded: &RecordedPod) -> bool {
+    recorded.was_unwell || recorded.restarts.keys().any(|name| was_crash_looping(run, recorded, name))
+}
+
+fn was_crash_looping(run: &Run, recorded: &RecordedPod, container: &str) -> bool {
+    let has_restarted_here = recorded.restarts.get(container).is_some_and(|count| *count > 0);
+    has_restarted_here && run.started.crash_looping.contains(container) && may_crash_again(run, recorded, container)
+}
+
+/// Whether the container's exits since the resize say nothing against the values.
+fn is_excused(run: &Run, recorded: &RecordedPod, view: &PodView, container: &str) -> bool {
+    if was_crash_looping(run, recorded, container) {
+        return true;
+    }
+
+    let expected = expected_restarts(run, recorded, view);
+    may_crash_again(run, recorded, container) && !has_new_process_failed(recorded, view, &expected, container)
 }
 
 /// Whether the container was already restarting, and a rollback would give the pod no more.
@@ -65,19 +86,22 @@ pub(crate) fn has_crashed_again(run: &Run, recorded: &RecordedPod, view: &PodVie
         let is_running = matches!(container.state, ContainerState::Running { .. });
         let is_down = !is_running && !expected.contains_key(&**name);
         let has_crashed = is_down || new_exits(recorded, view, &expected, name) > 0;
-        has_crashed && may_crash_again(run, recorded, name)
+        has_crashed && is_excused(run, recorded, view, name)
     })
 }
 
 /// Whether a process has failed that started with the new values. `expected` has the restarts that `resizePolicy`
 /// explains.
 pub(crate) fn keeps_crashing(recorded: &RecordedPod, view: &PodView, expected: &Restarts) -> bool {
-    view.containers.iter().any(|(name, container)| {
-        let exits = new_exits(recorded, view, expected, name);
-        let started_at = container.last_termination().and_then(|exit| exit.started_at);
-        let had_new_values = view.resized_at.is_some_and(|resized_at| started_at > Some(resized_at));
-        exits >= RESTARTS_TO_GIVE_UP || (exits > 0 && had_new_values)
-    })
+    view.containers.iter().any(|(name, _)| has_new_process_failed(recorded, view, expected, name))
+}
+
+fn has_new_process_failed(recorded: &RecordedPod, view: &PodView, expected: &Restarts, container: &str) -> bool {
+    let exits = new_exits(recorded, view, expected, container);
+    let last_exit = view.containers.get(container).and_then(ContainerView::last_termination);
+    let started_at = last_exit.and_then(|exit| exit.started_at);
+    let had_new_values = view.resized_at.is_some_and(|resized_at| started_at > Some(resized_at));
+    exits >= RESTARTS_TO_GIVE_UP || (exits > 0 && had_new_values)
 }
 
 fn new_exits(recorded: &RecordedPod, view: &PodView, expected: &Restarts, container: &str) -> u32 {
@@ -127,8 +151,11 @@ impl Rollout {
 
     /// Whether there are healthy pods, and all of them had the values before. For them, the command changes nothing.
     pub(crate) fn is_only_for_unwell_pods(&self) -> bool {
-        let mut healthy = self.run.pods.values().filter(|pod| !pod.was_unwell).peekable();
-        healthy.peek().is_some() && healthy.all(|pod| contains_values(&pod.baseline, &self.run.started.target))
+        let healthy = self.run.pods.iter().filter(|(uid, pod)| {
+            !pod.was_unwell && self.pods.get(*uid).is_none_or(|tracked| !tracked.observed.stays_unwell)
+        });
+        let mut healthy = healthy.peekable();
+        healthy.peek().is_some() && healthy.all(|(_, pod)| contains_values(&pod.baseline, &self.run.started.target))
     }
 
     /// Whether the metrics of every selected pod show its earlier trouble, and say nothing about the values.

@@ -242,13 +242,17 @@ fn a_raise_is_denied_only_if_a_raised_container_begins_to_crash(
 }
 
 #[rstest]
-fn a_container_that_was_already_restarting_keeps_its_raise(
+fn the_old_process_of_a_restarting_container_may_exit(
     #[values(restart, oom_kill, back_off)] crash: fn(&mut ContainerView),
 ) {
     let mut cluster = resumed_with_agent("requests.cpu=200m", &["app"]);
     cluster.update(is_patched, crash);
     cluster.run_for(1);
-    cluster.update(is_patched, restart);
+    cluster.update(is_patched, |container| {
+        if !matches!(container.state, ContainerState::Running { .. }) {
+            restart(container);
+        }
+    });
     assert_eq!(cluster.failure(), None);
 }
 

@@ -110,7 +110,8 @@ impl PodReconciler<'_> {
             pod.observed.stays_unwell = true;
         }
 
-        let failure = failures.into_iter().find(|unhealthy| !unwell::is_as_before(self.run, recorded, unhealthy))?;
+        let failure =
+            failures.into_iter().find(|unhealthy| !unwell::is_as_before(self.run, recorded, view, unhealthy))?;
         let cause = recovery::cause(self.run, recorded, view, failure, self.server_minor);
         // A node that reboots restarts every container.
         if pod.had_unready_node && matches!(cause, Cause::Unhealthy { oom_killed: false, .. }) {
@@ -158,7 +159,7 @@ impl PodReconciler<'_> {
             if has_stayed_ready || pod.observed.has_outgrown || pod.observed.stays_unwell {
                 *awaiting_ready_since = None;
             } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
-                if !is_unwell {
+                if !unwell::was_failing(self.run, recorded) {
                     let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
                     return PodTransition::failed(PodState::Applied, cause);
                 }
