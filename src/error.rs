@@ -2,7 +2,6 @@
 
 mod message;
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
@@ -25,7 +24,9 @@ use crate::core::rollout::outcome::Outcome;
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::term::diagnostic::{Diagnostic, Said};
+use crate::render::term::style::Line;
+use crate::render::term::text::sanitize;
 use crate::render::{control, preflight};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
@@ -186,7 +187,7 @@ impl CommandError {
     /// are added to the commands that it suggests.
     pub fn render(&self, columns: usize, flags: &ConnectionFlags) -> String {
         let has_snippet = self.error.is::<SourceError>();
-        let mut text = String::from("error: ");
+        let mut line = Line::from("error: ");
         let mut printed = String::new();
         for (depth, message) in self.causes().into_iter().enumerate() {
             let cause = message.to_data();
@@ -196,20 +197,16 @@ impl CommandError {
             }
             let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let cleaned = if has_snippet { sanitize_lines(&cause) } else { flags.message(message) };
-            let _ = write!(text, "{separator}{cleaned}");
+            let cleaned = if has_snippet { sanitize_lines(&cause).into() } else { flags.line(message) };
+            line = line.then(separator).then(cleaned);
             printed.push_str(&cause);
         }
-        text.push('\n');
-        // With -A, the hints for several namespaces become the same.
-        let mut shown = BTreeSet::new();
-        for hint in self.hints.iter().map(|hint| flags.show(hint.clone())).filter(|hint| shown.insert(hint.clone())) {
-            let _ = writeln!(text, "hint: {hint}");
-        }
+
         // Wrapping would misalign a source snippet.
-        if !has_snippet {
-            text = wrap_paragraphs(&text, columns);
-        }
+        let columns = if has_snippet { usize::MAX } else { columns };
+        let hints = self.hints.iter().map(|hint| Diagnostic::info(Line::from("hint: ").then(flags.hint_line(hint))));
+        // With -A, the hints for several namespaces become the same.
+        let mut text = line.wrap_indented(0, columns, false) + "\n" + &Said::default().say(hints, columns);
         if let Some(block) = &self.block {
             let _ = writeln!(text, "{}", sanitize_lines(block.trim_end()));
         }
@@ -466,7 +463,7 @@ mod tests {
             let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX, &ConnectionFlags::default());
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
-            prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint: ") && lines[2].is_empty());
+            prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint:") && lines[2].is_empty());
             prop_assert!(lines.iter().all(|line| sanitize(line) == *line), "{shown:?}");
             let store = StoreError::Unreadable { what: bad.clone(), reason: bad };
             prop_assert_eq!(CommandError::from(store).render(usize::MAX, &ConnectionFlags::default()).lines().count(), 2);

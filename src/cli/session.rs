@@ -1,7 +1,7 @@
 //! The connection, clients, identity and output settings of a command.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
@@ -9,12 +9,11 @@ use tokio::sync::Semaphore;
 
 use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::environment::{self, Scope, Stream, is_env_set};
-use crate::cli::ui::printer::{document, summary_writer};
+use crate::cli::ui::printer::document;
 use crate::cli::ui::progress;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::{
-    notice, print, print_wrapped, stderr_columns, stderr_size, stdout_columns, warn, write_stderr,
-    write_stderr_verbatim,
+    notice, print, print_wrapped, say, stderr_columns, stderr_size, stdout_columns, warn, write_stderr_verbatim,
 };
 use crate::cli::ui::terminal::Terminal;
 use crate::clock::{Clock, CorrectedClock};
@@ -37,6 +36,7 @@ use crate::render::format::document::Document;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
+use crate::render::term::diagnostic::{Diagnostic, Said};
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
 use crate::render::term::text::sanitize;
 use crate::render::{Reporter, Streams};
@@ -68,8 +68,6 @@ pub struct Session {
     query_permits: Arc<Semaphore>,
     prometheus: Arc<PrometheusClients>,
     pub(crate) terminal: Terminal,
-    /// Those of [`Self::warn_once`].
-    given_warnings: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The minimum verbosity at which every request is logged, as in kubectl.
@@ -139,7 +137,6 @@ impl Session {
             query_permits: Arc::clone(&Scope::current().query_permits),
             prometheus: Arc::clone(&Scope::current().prometheus),
             terminal,
-            given_warnings: Arc::default(),
         })
     }
 
@@ -238,7 +235,7 @@ impl Session {
         let mut workloads = built_in?;
         match rollouts {
             Ok(rollouts) => workloads.extend(rollouts),
-            Err(error) => self.warn_once(format!("Argo Rollouts are left out: {error}")),
+            Err(error) => self.warn(&[format!("Argo Rollouts are left out: {error}")]),
         }
 
         workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
@@ -292,14 +289,11 @@ impl Session {
 
     /// Prints warnings about this cluster. Commands that they suggest get its context, even with `--contexts`.
     pub(crate) fn warn(&self, warnings: &[impl Into<Hint> + Clone]) {
-        warn(&self.connection_flags.messages(warnings.iter().cloned()));
+        say(warnings.iter().map(|warning| self.warning(warning.clone())));
     }
 
-    /// For a read that several steps or workloads share.
-    pub(crate) fn warn_once(&self, warning: String) {
-        if self.given_warnings.lock().unwrap_or_else(PoisonError::into_inner).insert(warning.clone()) {
-            self.warn(&[warning]);
-        }
+    pub(crate) fn warning(&self, message: impl Into<Hint>) -> Diagnostic {
+        Diagnostic::warning(self.connection_flags.line(message))
     }
 
     /// Prints the result for a workload that needs no run: a line, or a `Notice` with `-o json`.
@@ -321,7 +315,7 @@ impl Session {
 
     /// Prints a line that suggests a command for this cluster.
     pub(crate) fn suggest(&self, hint: Hint) {
-        write_stderr(&(self.connection_flags.show(hint) + "\n"));
+        say([Diagnostic::info(self.connection_flags.hint_line(hint))]);
     }
 
     /// The output mode, from the flags and the environment.
@@ -353,14 +347,20 @@ impl Session {
     }
 
     /// What the run of a plan would not check. A program that reads JSON gets all of it.
-    pub(crate) fn caveats(&self, report: &PreflightReport) -> Vec<String> {
+    pub(crate) fn caveats(&self, report: &PreflightReport) -> Vec<Diagnostic> {
         let is_full = self.is_wide() || self.mode().output == OutputFlag::Json;
-        checks::of_plan(report, Detail::new(is_full, stderr_columns()))
+        checks::notes_of_plan(report, Detail::new(is_full, stderr_columns()))
     }
 
     pub(crate) fn streams(&self) -> Streams {
         Streams {
-            stdout: summary_writer(&self.output.output),
+            stdout: environment::current().stdout(),
+            stdout_columns: stdout_columns(),
+            said: if environment::is_terminal(Stream::Stdout) {
+                Scope::current().said.clone()
+            } else {
+                Said::default()
+            },
             stderr: match self.mode().progress {
                 Progress::Live => Box::new(self.terminal.clone()),
                 _ => environment::current().stderr(),

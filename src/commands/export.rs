@@ -12,7 +12,7 @@ use crate::cli::args::values_path::parse_values_paths;
 use crate::cli::args::workload::parse_all;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{print, write_stderr};
+use crate::cli::ui::streams::{note, print};
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::recommendation::revision::Revision;
@@ -128,11 +128,11 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
         }
     }
     if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
-        write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
+        note("kustomize moves patched containers to the front; pass --manifest FILE to keep the order");
     }
     let may_have_sidecar = |item: &ExportItem| item.template.is_none() && item.recommendation.containers().len() > 1;
     if is_merge_patch && items.iter().any(may_have_sidecar) {
-        write_stderr("Note: without --manifest FILE, native sidecars are patched as regular containers\n");
+        note("without --manifest FILE, native sidecars are patched as regular containers");
     }
     let applicable =
         if args.format == Format::Ssa { applicable(session, kube, output, &items).await } else { BTreeSet::new() };
@@ -172,7 +172,7 @@ async fn from_sources(
     let recommendations = progress::during(mode, "reading recommendations", None, source.read(scope, session)).await?;
     let is_unfitted = recommendations.iter().any(|item| item.recommender_options.is_some());
     if is_unfitted && args.manifest.is_none() {
-        crate::cli::ui::streams::inform(&["kapr.dev annotations are not checked without --manifest".to_owned()]);
+        note("kapr.dev annotations are not checked without --manifest");
     }
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);

@@ -1,7 +1,6 @@
 //! `kubectl kapr inject`: a filter that writes recommended values into manifests.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use clap::Args;
 
@@ -10,16 +9,17 @@ use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{print, write_stderr};
+use crate::cli::ui::streams::{print, say, write_stderr};
 use crate::core::base::exit::Exit;
 use crate::core::model::resources::{ContainerResources, format_values};
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Suggestion, hint, shell};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::record::run::policy::PolicyPatch;
 use crate::core::record::standing::{Standing, unseen_raises};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
 use crate::workflows::manifest_input::{diagnostic, read_input, require_template};
@@ -100,7 +100,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         recommender_options: loaded.recommender_options.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
-    let (mut out, mut notes) = (String::new(), String::new());
+    let (mut out, mut notes) = (String::new(), Vec::new());
     // For each injection, whether any input has a manifest of its workload.
     let mut has_manifest = vec![false; injections.len()];
     let inject_into =
@@ -115,7 +115,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
             return Err(diagnostic(first.reason.clone(), name, text));
         }
         append(&mut out, &injected.text);
-        notes.push_str(&summary(&injected, name));
+        notes.extend(summary(&injected, name));
         has_manifest.iter_mut().zip(injected.found).for_each(|(in_any, in_this)| *in_any |= in_this);
     }
     print(&out)?;
@@ -123,10 +123,12 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         let workload = &injection.recommendation.workload;
         let place =
             if injection.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
-        let _ = writeln!(notes, "Warning: there is no manifest of {workload}{place}");
+        notes.push(Diagnostic::warning(format!("there is no manifest of {workload}{place}")));
     }
-    let is_unchanged = !recommendations.is_empty() && notes.is_empty();
-    write_stderr(if is_unchanged { "nothing to change: the manifests already have these values\n" } else { &notes });
+    if !recommendations.is_empty() && notes.is_empty() {
+        write_stderr("nothing to change: the manifests already have these values\n");
+    }
+    say(notes);
     Ok(Exit::Done)
 }
 
@@ -226,23 +228,21 @@ fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResul
         .hint(hint![
             "kustomize build . | ",
             Suggestion::kapr("inject").with_flags(" --recommendation web.yaml"),
-            " | ",
+            shell(" | "),
             Suggestion::kubectl("apply").with_flags(" -f -")
         ]))
 }
 
 /// The summary for stderr.
-fn summary(injected: &Injected, file: &str) -> String {
-    let mut text = String::new();
+fn summary(injected: &Injected, file: &str) -> Vec<Diagnostic> {
+    let mut summary = Vec::new();
     for change in &injected.changes {
-        let _ = writeln!(text, "{} {}: {}", change.workload, change.container, change.describe());
+        summary.push(Diagnostic::info(format!("{} {}: {}", change.workload, change.container, change.describe())));
     }
-    for warning in &injected.warnings {
-        let _ = writeln!(text, "Warning: {warning}");
-    }
+    summary.extend(injected.warnings.iter().cloned().map(Diagnostic::warning));
     for SkippedContainer { workload, container, reason } in &injected.skipped {
         let line = reason.span.map_or_else(String::new, |span| format!(" (line {} of {file})", span.line));
-        let _ = writeln!(text, "Warning: {workload} {container} is left out: {}{line}", reason.text);
+        summary.push(Diagnostic::warning(format!("{workload} {container} is left out: {}{line}", reason.text)));
     }
-    text
+    summary
 }

@@ -18,7 +18,7 @@ use crate::cli::args::recommendation::RecommendationArgs;
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{inform, print, warn, write_stderr};
+use crate::cli::ui::streams::{inform, note, print, warn};
 use crate::clock::Clock as _;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::base::digest::hex_digest;
@@ -122,9 +122,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let max_failed = args.failure_budget(specs.len()).saturating_add(paused.clone().count()).min(specs.len());
     if let Some(resume) = Suggestion::kapr("resume").on_each(paused.map(|spec| &spec.recommendation.workload)) {
         let resume = session.connection_flags.show(resume);
-        write_stderr(&format!(
-            "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
-             a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`\n"
+        note(format!(
+            "with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
+             a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`"
         ));
     }
     let known_rollback = last_rollback(session, &specs).await;
@@ -152,7 +152,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
     print(&format!("{header}{}---\n{}", rbac_yaml(&specs, &account), job.yaml()))?;
     if !args.image.contains('/') {
-        write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
+        note(format!("the nodes need the image {}; --image names one in your registry", args.image));
     }
     Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done })
 }

@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::command;
+use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::{Entry, Record};
@@ -247,7 +247,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult<CommandOutc
     let is_keeping_values =
         policies.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
     if let Some(managed_by) = managed_by.filter(|_| is_keeping_values) {
-        write_stderr(&revert_warning(session, &reference, managed_by));
+        session.warn(&[revert_warning(&reference, managed_by)]);
     }
     let prompt = clear_prompt(&reference, &policies);
     if !policies.is_empty() && !confirm(prompt, args.yes)? {
@@ -272,14 +272,14 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult<CommandOutc
 }
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
-fn revert_warning(session: &Session, reference: &WorkloadRef, managed_by: ManagedBy) -> String {
+fn revert_warning(reference: &WorkloadRef, managed_by: ManagedBy) -> Hint {
     let (next_sync, source) = (managed_by.next_sync(), managed_by.source());
-    format!(
-        "Warning: {reference} is managed by {managed_by}: without the policy, {next_sync} restores the values in \
-         {source} and replaces all pods, unless {source} has these values by then\n  \
-         to avoid this, update {source} and deploy it first; to print the values: {}\n",
-        session.connection_flags.show(command("export", reference))
-    )
+    let warning = format!(
+        "{reference} is managed by {managed_by}: without the policy, {next_sync} restores the values in {source} and \
+         replaces all pods, unless {source} has these values by then; to avoid this, update {source} and deploy it \
+         first; to print the values: "
+    );
+    hint![warning, command("export", reference)]
 }
 
 fn clear_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> Prompt {

@@ -7,6 +7,7 @@
 //! A `helm` command keeps a flag that Helm lacks, such as `--cluster`, so that it fails instead of deploying to another
 //! cluster. `argocd` commands get no flags.
 
+use super::term::style::{Line, TextStyle};
 use super::term::text::{sanitize, shell_quote};
 use crate::core::model::suggestion::{BranchArgs, Hint, Program, Suggestion};
 
@@ -126,14 +127,28 @@ impl ConnectionFlags {
         arguments.collect::<Vec<_>>().concat()
     }
 
-    /// The sanitized text of a hint or a suggestion, with these flags.
-    pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
-        self.message(hint.into().in_default_namespace(self.namespace.as_ref()).on_branch(&self.branch))
+    /// A sanitized hint or suggestion, with these flags.
+    pub(crate) fn hint_line(&self, hint: impl Into<Hint>) -> Line {
+        self.line(hint.into().in_default_namespace(self.namespace.as_ref()).on_branch(&self.branch))
     }
 
-    /// The sanitized text of a warning, a notice or a reason. Unlike [`Self::show`], it adds no namespace or checkout.
+    /// A sanitized warning, notice or reason. Unlike [`Self::hint_line`], it adds no namespace or checkout.
+    pub(crate) fn line(&self, message: impl Into<Hint>) -> Line {
+        let spans = message.into().spans(&|program| self.arguments(program));
+        spans.into_iter().fold(Line::new(), |line, span| {
+            let style = if span.is_command { TextStyle::Command } else { TextStyle::Plain };
+            line.with(style, sanitize(&span.text).into_owned())
+        })
+    }
+
+    /// [`Self::hint_line`] for text that is never wrapped.
+    pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
+        self.hint_line(hint).to_plain()
+    }
+
+    /// [`Self::line`] for text that is never wrapped.
     pub(crate) fn message(&self, message: impl Into<Hint>) -> String {
-        sanitize(&message.into().format(&|program| self.arguments(program))).into_owned()
+        self.line(message).to_plain()
     }
 
     pub(crate) fn messages(&self, messages: impl IntoIterator<Item = impl Into<Hint>>) -> Vec<String> {

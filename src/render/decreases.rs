@@ -1,6 +1,7 @@
 //! The decreases that a rollback leaves, in its prompt, its result and its refusal.
 
 use super::connection_flags::ConnectionFlags;
+use super::term::style::Line;
 use super::term::text::sanitize;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Hint, hint};
@@ -10,7 +11,7 @@ use crate::core::rollout::undo::Decrease;
 /// A labeled line.
 pub(crate) struct Field {
     pub label: &'static str,
-    pub text: String,
+    pub text: Line,
 }
 
 /// `run 1 (2027-01-01 10:00 UTC) lowered app: requests.cpu from 300m`.
@@ -41,8 +42,9 @@ fn old_amounts(values: &ContainerResources) -> String {
 pub(crate) fn fields(decreases: &[Decrease], prefix: &str, flags: &ConnectionFlags) -> Vec<Field> {
     let mut fields = Vec::new();
     for decrease in decreases {
-        fields.push(Field { label: "stays", text: format!("{prefix}{}", describe(decrease)) });
-        fields.extend(decrease.restore.clone().map(|restore| Field { label: "restore", text: flags.show(restore) }));
+        fields.push(Field { label: "stays", text: format!("{prefix}{}", describe(decrease)).into() });
+        fields
+            .extend(decrease.restore.clone().map(|restore| Field { label: "restore", text: flags.hint_line(restore) }));
     }
     fields
 }

@@ -248,6 +248,8 @@ fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
 fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
     let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
     let streams = Streams {
+        stdout_columns: usize::MAX,
+        said: crate::render::term::diagnostic::Said::default(),
         stdout: Box::new(stdout.clone()),
         stderr: Box::new(stderr.clone()),
         size: Box::new(|| Some((100, 30))),
@@ -365,7 +367,9 @@ fn pages(
         pages.push(("status", workload::table(&view, wide, columns)));
         pages.push(("history", history::table(&entries, wide, columns, now)));
         pages.push(("plan", plan::table(&planned, wide, columns)));
-        pages.extend(entries.iter().map(|entry| ("detail", history::detail(&reference, entry, &record, columns, now))));
+        pages.extend(
+            entries.iter().map(|entry| ("detail", history::detail(&reference, entry, &record, true, columns, now))),
+        );
     }
     pages
 }

@@ -48,8 +48,9 @@ use self::connection_flags::ConnectionFlags;
 use self::format::json::Json;
 use self::rollout::caveats::Detail;
 use self::rollout::plain::Plain;
-use self::rollout::summary::Summary;
+use self::rollout::summary::{Place, Summary};
 use self::rollout::view_model::{Position, RunViewModel};
+use self::term::diagnostic::Said;
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
@@ -74,6 +75,10 @@ pub const TICK: Duration = Duration::from_millis(100);
 pub struct Streams {
     /// Results: the summary, or the JSON lines of `-o json`.
     pub stdout: Box<dyn Write + Send>,
+    /// The width of stdout, or `usize::MAX`.
+    pub stdout_columns: usize,
+    /// What a result need not repeat. It is empty if stdout is redirected, because the result then stands alone.
+    pub said: Said,
     /// Progress output.
     pub stderr: Box<dyn Write + Send>,
     /// Returns the size of the terminal behind stderr.
@@ -97,8 +102,10 @@ pub(crate) fn reporter_at(position: Option<Position>, mode: Mode, streams: Strea
     view.position = position;
     let flags = streams.flags.clone();
     let detail = Detail::new(streams.is_wide, (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns)));
+    let place =
+        Place { columns: streams.stdout_columns, said: streams.said.clone(), is_in_sequence: position.is_some() };
     select_reporter(mode, streams, view, Plain::new, Json::new, |sink| {
-        Summary::new(sink, mode.color_stdout, flags, detail)
+        Summary::new(sink, mode.color_stdout, flags, detail).at(place)
     })
 }
 
@@ -220,9 +227,10 @@ mod tests {
                 false,
                 ConnectionFlags::default(),
                 Detail::Brief(usize::MAX),
-            ),
+            )
+            .at(Place { columns, ..Place::default() }),
         );
-        let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
+        let text = buffer.text();
         let prose = text.lines().filter(|line| !line.contains("  kubectl "));
         let too_wide = prose.filter(|line| term::text::width(line) > columns);
         assert_eq!(too_wide.collect::<Vec<_>>(), [""; 0]);
@@ -252,6 +260,8 @@ mod tests {
         let mode =
             Mode { progress: Progress::Plain, output: OutputFlag::Text, color_stdout: false, color_stderr: false };
         let streams = Streams {
+            stdout_columns: usize::MAX,
+            said: Said::default(),
             stdout: Box::new(stdout.clone()),
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
@@ -270,6 +280,8 @@ mod tests {
         let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
         let mode = Mode { progress: Progress::Quiet, output: OutputFlag::Json, ..mode };
         let streams = Streams {
+            stdout_columns: usize::MAX,
+            said: Said::default(),
             stdout: Box::new(stdout.clone()),
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),

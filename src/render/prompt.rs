@@ -3,7 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use super::decreases::Field;
-use super::term::text::{pad, sanitize, wrap_hanging};
+use super::term::diagnostic::Diagnostic;
+use super::term::style::Line;
+use super::term::text::pad;
 
 /// The width of the label column, including the indent and the gap.
 const LABEL_WIDTH: usize = 13;
@@ -13,8 +15,8 @@ const LABEL_WIDTH: usize = 13;
 pub(crate) struct Prompt {
     /// The operation, with its workload, namespace and context.
     title: String,
-    fields: Vec<(&'static str, String)>,
-    warnings: Vec<String>,
+    fields: Vec<(&'static str, Line)>,
+    warnings: Vec<Diagnostic>,
     /// What `y` and `v` do, if `--verify` is offered.
     answers: Option<[String; 2]>,
 }
@@ -34,7 +36,13 @@ impl Prompt {
 
     /// Adds one line per value. Only the first line has the label.
     #[must_use]
-    pub(crate) fn fields(mut self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
+    pub(crate) fn fields(self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
+        self.lines(label, values.into_iter().map(Line::from))
+    }
+
+    /// Like [`Self::fields`], for values that may have commands.
+    #[must_use]
+    pub(crate) fn lines(mut self, label: &'static str, values: impl IntoIterator<Item = Line>) -> Self {
         let labels = std::iter::once(label).chain(std::iter::repeat(""));
         self.fields.extend(labels.zip(values));
         self
@@ -47,8 +55,8 @@ impl Prompt {
     }
 
     #[must_use]
-    pub(crate) fn warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
-        self.warnings.extend(warnings);
+    pub(crate) fn warnings(mut self, warnings: impl IntoIterator<Item = impl Into<Line>>) -> Self {
+        self.warnings.extend(warnings.into_iter().map(Diagnostic::warning));
         self
     }
 
@@ -64,12 +72,17 @@ impl Prompt {
 
     /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.
     pub(crate) fn render(&self, columns: usize) -> String {
-        let line = |label: &str, value: &str| wrap_hanging(&format!("{label}{}", sanitize(value)), columns) + "\n";
-        let fields = self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL_WIDTH), value));
-        let warnings = self.warnings.iter().map(|warning| line("Warning: ", warning));
-        let mut sections = vec![line("", &self.title), fields.collect::<String>()];
-        sections.extend(warnings);
-        sections.extend(self.answers.iter().map(|[yes, verify]| line("  y  ", yes) + &line("  v  ", verify)));
+        let line = |label: &str, value: Line| Line::from(label).then(value.sanitized()).wrap(columns, false) + "\n";
+        let fields =
+            self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL_WIDTH), value.clone()));
+        let answers = self
+            .answers
+            .iter()
+            .map(|[yes, verify]| line("  y  ", yes.clone().into()) + &line("  v  ", verify.clone().into()));
+
+        let mut sections = vec![line("", self.title.clone().into()), fields.collect::<String>()];
+        sections.extend(self.warnings.iter().map(|warning| warning.wrap(columns)));
+        sections.extend(answers);
         sections.retain(|section| !section.is_empty());
         sections.join("\n") + if sections.len() > 1 { "\n" } else { "" }
     }
@@ -85,10 +98,10 @@ impl fmt::Display for Prompt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.title.trim_end_matches('.'))?;
         for (label, value) in &self.fields {
-            write!(f, "; {label}{}{value}", if label.is_empty() { "" } else { ": " })?;
+            write!(f, "; {label}{}{}", if label.is_empty() { "" } else { ": " }, value.to_plain())?;
         }
         f.write_char('.')?;
-        self.warnings.iter().try_for_each(|warning| write!(f, " Warning: {}.", warning.trim_end_matches('.')))
+        self.warnings.iter().try_for_each(|warning| write!(f, " {}.", warning.line().to_plain().trim_end_matches('.')))
     }
 }
 

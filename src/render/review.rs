@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use super::term::page;
+use super::term::style::Line;
 use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::base::name_list::name_list;
@@ -152,22 +154,19 @@ pub(crate) fn table(branch: &BranchReview, columns: usize, flags: &ConnectionFla
             review.decision.name().to_owned(),
             if review.restarts() { "yes" } else { "no" }.to_owned(),
         ]);
-        let mut lines = Vec::from_iter(object.place());
+        let mut lines = Vec::from_iter(object.place().map(Line::from));
         if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
-            lines.push(flags.message(review.decision.message()));
+            lines.push(flags.line(review.decision.message()));
         }
         let unusual = review.new_pods().filter(|new_pods| review.needs_new_pods() && *new_pods != NewPods::Replaced);
-        lines.extend(unusual.map(|new_pods| flags.message(new_pods.message())));
-        lines.extend(flags.messages(&review.not_held));
-        lines.extend(review.pin_violations.iter().cloned());
+        lines.extend(unusual.map(|new_pods| flags.line(new_pods.message())));
+        lines.extend(review.not_held.iter().map(|reason| flags.line(reason)));
+        lines.extend(review.pin_violations.iter().cloned().map(Line::from));
         if !review.other_changes.is_empty() {
-            lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)));
+            lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)).into());
         }
         let room = columns.saturating_sub(DETAIL_INDENT.len());
-        let wrap = |line: &String| {
-            text::wrap(&text::sanitize(line), room, usize::MAX).into_iter().map(String::from).collect::<Vec<_>>()
-        };
-        details.push(lines.iter().flat_map(wrap).collect::<Vec<_>>());
+        details.push(lines.into_iter().flat_map(|line| page::wrap(&line.sanitized(), room)).collect::<Vec<_>>());
     }
     table.fit(columns, Spare::default());
     table.with_details(details) + "\n"

@@ -12,6 +12,7 @@ use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs, w
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::style::Line;
 use crate::source::LoadedRecommendation;
 
 pub(crate) enum Fit {
@@ -25,7 +26,7 @@ pub(crate) enum Fit {
 pub(crate) struct Fitting {
     pub delivery: Delivery,
     pub strict: bool,
-    pub notify: fn(&str),
+    pub notify: fn(Line),
     /// A run that has started can be resumed or rolled back although its workload was excluded since.
     pub is_for_recorded_run: bool,
 }
@@ -96,7 +97,7 @@ pub(crate) async fn fit_to_workload(
     };
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {
-        notify(&session.connection_flags.message(notice));
+        notify(session.connection_flags.line(notice));
     }
     loaded.recommendation = fitted.map_err(|FitError { message, hint }| CommandError {
         hints: Vec::from_iter(hint),

@@ -98,7 +98,7 @@ pub(crate) async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Opti
             Ok(None) => {}
             Ok(found) => return found,
             Err(error) => {
-                session.warn_once(format!("only the repository shows what {owner} deploys: {error}"));
+                session.warn(&[format!("only the repository shows what {owner} deploys: {error}")]);
                 break;
             }
         }

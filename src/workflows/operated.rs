@@ -26,7 +26,7 @@ pub(crate) struct CustomResource {
 pub(crate) async fn cron_jobs_in(session: &Session, namespace: &str) -> Vec<WorkloadRef> {
     let listed = cron_jobs(&session.connection.read, Some(namespace), "").await;
     listed
-        .inspect_err(|error| session.warn_once(format!("CronJobs are left out: {error}")))
+        .inspect_err(|error| session.warn(&[format!("CronJobs are left out: {error}")]))
         .unwrap_or_default()
         .into_iter()
         .map(|job| WorkloadRef { kind: WorkloadKind::CronJob, namespace: job.namespace, name: job.name })

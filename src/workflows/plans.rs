@@ -8,7 +8,8 @@ use super::pipeline::{Clusters, Coverage, Target};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::session::show;
-use crate::cli::ui::streams::{inform, print};
+use crate::cli::ui::streams::{inform, print, say};
+use crate::core::model::workload::spans_namespaces;
 use crate::error::CommandResult;
 use crate::render::plan::{self, Company};
 use crate::render::review::{self, BranchReview};
@@ -41,12 +42,11 @@ pub(crate) async fn print_plan(
 fn print_each(preview: Preview<'_>, mut review: Option<&BranchReview>) -> CommandResult<PlanSummary> {
     let Preview { plans, stop_verdict } = preview;
     let is_alone = plans.len() == 1;
+    say_notes(&plans);
+
     let mut summary = PlanSummary::default();
     for (index, Planned { session, spec, report, item }) in plans.into_iter().enumerate() {
         let report = report.map_err(|unplanned| unplanned.error)?;
-        inform(&report.notices);
-        inform(&session.caveats(&report));
-        session.warn(&report.input_warnings);
         summary.is_refused |= !report.errors(&spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         if index > 0 && session.output.output.name() == "yaml" {
@@ -75,4 +75,19 @@ fn print_each(preview: Preview<'_>, mut review: Option<&BranchReview>) -> Comman
         show(session, document, |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)
+}
+
+/// What the preflights have to say besides their plans.
+fn say_notes(plans: &[Planned<'_>]) {
+    let has_namespaces = spans_namespaces(plans.iter().map(|plan| &plan.item.member.workload));
+    let mut notes = Vec::new();
+    for Planned { session, report, item, .. } in plans {
+        let Ok(report) = report else { continue };
+        inform(&report.notices);
+
+        let name = (plans.len() > 1).then(|| item.member.workload.label(has_namespaces));
+        let warnings = report.input_warnings.iter().map(|warning| session.warning(warning));
+        notes.extend(session.caveats(report).into_iter().chain(warnings).map(|note| note.about(name.clone())));
+    }
+    say(notes);
 }

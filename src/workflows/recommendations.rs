@@ -15,7 +15,7 @@ use crate::cli::args::workload::{namespace_of, parse_all, parse_in_file};
 use crate::cli::environment::{self, Scope, Stream, working_directory};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{inform, warn};
+use crate::cli::ui::streams::{inform, say, warn};
 use crate::cluster::resources::names;
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::Recommendation;
@@ -26,6 +26,8 @@ use crate::core::preflight::RunSpec;
 use crate::core::preflight::recommender::Delivery;
 use crate::core::record::run::policy::{Policy, PolicyPatch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::diagnostic::Diagnostic;
+use crate::render::term::style::Line;
 use crate::source::set::{example_for, names_no_container};
 use crate::source::{LoadedRecommendation, SourceScope, Sources, from_set, load};
 
@@ -95,7 +97,7 @@ impl SourceArgs {
             let notice = format!("skipped: the recommendation for {} has only limits", loaded.recommendation.workload);
             match loaded.restricted(self.requests_only) {
                 Some(loaded) => restricted.push(loaded),
-                None => self.notifier()(&notice),
+                None => self.notifier()(notice.into()),
             }
         }
 
@@ -162,7 +164,7 @@ impl SourceArgs {
             };
             let namespace = &loaded.recommendation.workload.namespace;
             let place = if self.selection.all_namespaces { format!(" in {namespace}") } else { String::new() };
-            notify(&format!("skipped from {}{place}: {}", loaded.origin.in_words(), refusal.error));
+            notify(format!("skipped from {}{place}: {}", loaded.origin.in_words(), refusal.error).into());
             first_refusal.get_or_insert(refusal);
         }
         match first_refusal {
@@ -188,8 +190,8 @@ impl SourceArgs {
         !workloads.is_empty()
     }
 
-    fn notifier(&self) -> fn(&str) {
-        if self.quiet { |_| {} } else { |text| inform(&[text.to_owned()]) }
+    fn notifier(&self) -> fn(Line) {
+        if self.quiet { |_| {} } else { |line| say([Diagnostic::info(line)]) }
     }
 
     /// `chosen`: the workloads that names or labels select, if any do.
@@ -226,7 +228,7 @@ impl SourceArgs {
                     directory: &working_directory(),
                     files,
                     recursive: *recursive,
-                    notice: self.notifier(),
+                    notice: if self.quiet { |_| {} } else { |text| inform(&[text]) },
                     scope,
                     validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
@@ -295,7 +297,7 @@ impl SourceArgs {
             Some(unusable.remove(0))
         };
         for error in &unusable {
-            self.notifier()(&format!("skipped: {:#}", error.error));
+            self.notifier()(format!("skipped: {:#}", error.error).into());
         }
         fatal.map_or(Ok(Loaded { items: listed.items, is_partial }), Err)
     }

@@ -50,10 +50,10 @@ impl Unread {
 
         for (reason, names) in by_reason {
             let noun = if names.len() == 1 { "namespace" } else { "namespaces" };
-            session.warn_once(format!("not checked: {noun} {}: {reason}", name_list(&names, MAX_NAMESPACES)));
+            session.warn(&[format!("not checked: {noun} {}: {reason}", name_list(&names, MAX_NAMESPACES))]);
         }
         if self.has_unknown_namespaces {
-            session.warn_once("not checked: any other namespace: you may not list the namespaces".to_owned());
+            session.warn(&["not checked: any other namespace: you may not list the namespaces"]);
         }
         !self.is_empty()
     }

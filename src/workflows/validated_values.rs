@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::session::{Session, read_concurrently};
-use crate::cli::ui::streams::{warn, write_stderr};
+use crate::cli::ui::streams::{say, write_stderr};
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
 use crate::core::model::pod::PodView;
@@ -20,6 +20,7 @@ use crate::core::record::standing::Standing;
 use crate::core::rollout::undo::Undo;
 use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::workflows::fitting::injected;
 
 /// A workload with its record, as it is now.
@@ -110,7 +111,7 @@ impl WorkloadState {
     }
 
     pub(crate) fn warn(&self, warnings: impl IntoIterator<Item = String>) {
-        warn(&warnings.into_iter().map(|warning| format!("{}: {warning}", self.reference)).collect::<Vec<_>>());
+        say(warnings.into_iter().map(|warning| Diagnostic::warning(warning).about([self.reference.to_string()])));
     }
 
     /// The health recheck and the hazards, for commands that only print the values. `source` has what they replace in a

@@ -32,6 +32,7 @@ use crate::engine::{ProcessIdentity, query_permits};
 use crate::metrics::trust::TrustStore;
 use crate::metrics::{AwsKeys, PrometheusClients};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::term::diagnostic::Said;
 use std::sync::OnceLock;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,6 +104,7 @@ pub(crate) struct Scope {
     pub trusted: TrustStore,
     /// Set once the command line is parsed.
     pub invocation: OnceLock<Invocation>,
+    pub said: Said,
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
@@ -119,10 +121,10 @@ tokio::task_local! {
 
 impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
-        let (stdin, signals, invocation, tasks) = Default::default();
+        let (stdin, signals, invocation, said, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
         let prometheus = Arc::new(PrometheusClients::new(AwsKeys::new(|name| environment.variable(name))));
-        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, invocation, tasks })
+        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, invocation, said, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

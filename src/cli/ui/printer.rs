@@ -1,15 +1,12 @@
-//! Output on stdout: the results of read-only commands as JSON, YAML, jsonpath or text, and a run's summary.
+//! Output on stdout: the results of read-only commands as JSON, YAML, jsonpath or text.
 
 use std::borrow::Cow;
-use std::io::{self, Write};
 
-use super::streams::stdout_columns;
 use crate::cli::args::global::OutputFormat;
-use crate::cli::environment;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
 use crate::render::format::jsonpath;
-use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
+use crate::render::term::text::{sanitize, sanitize_json};
 
 /// Serializes the value. `None` for human-readable formats.
 pub(crate) fn document<'a, D: Into<Document<'a>>>(
@@ -45,30 +42,4 @@ pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
     let is_printable = text.lines().all(|line| sanitize(line) == line);
     Ok(if is_printable { text } else { escaped_json(value) })
-}
-
-/// The writer for a run's summary. Lines are wrapped only on a terminal.
-pub(crate) fn summary_writer(format: &OutputFormat) -> Box<dyn Write + Send> {
-    // A width of `usize::MAX` means that stdout is not a terminal.
-    match (format, stdout_columns()) {
-        (OutputFormat::Json, _) | (_, usize::MAX) => environment::current().stdout(),
-        (_, columns) => Box::new(WrappingWriter { out: environment::current().stdout(), columns }),
-    }
-}
-
-/// Word-wraps stdout. Each write must consist of whole lines.
-struct WrappingWriter {
-    out: Box<dyn Write + Send>,
-    columns: usize,
-}
-
-impl Write for WrappingWriter {
-    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        self.out.write_all(wrap_hanging_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
-        Ok(text.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
-    }
 }

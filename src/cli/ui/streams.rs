@@ -6,6 +6,7 @@ use super::progress;
 use crate::cli::environment::{self, Scope, Stream};
 use crate::core::model::suggestion::Hint;
 use crate::error::CommandResult;
+use crate::render::term::diagnostic::{Diagnostic, Severity};
 use crate::render::term::text::wrap_paragraphs;
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
@@ -20,26 +21,34 @@ pub(crate) fn notice(message: &str) -> serde_json::Value {
     serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
 }
 
-/// Sanitizes a message, and gives its commands the connection flags of the command line.
-fn for_reader(message: impl Into<Hint>) -> String {
+/// Writes warnings and notes to stderr. What the command has already said is left out.
+pub(crate) fn say(diagnostics: impl IntoIterator<Item = Diagnostic>) {
+    let text = Scope::current().said.say(diagnostics, stderr_columns());
+    if !text.is_empty() {
+        write_stderr_verbatim(&text);
+    }
+}
+
+/// Gives the commands of each message the connection flags of the command line.
+fn say_as(severity: Severity, messages: &[impl Into<Hint> + Clone]) {
     let flags = Scope::current().invocation.get().map(|invocation| invocation.flags.clone()).unwrap_or_default();
-    flags.message(message)
+    say(messages.iter().map(|message| Diagnostic::new(severity, flags.line(message.clone()))));
 }
 
 pub(crate) fn warn(warnings: &[impl Into<Hint> + Clone]) {
-    for warning in warnings {
-        write_stderr(&format!("Warning: {}\n", for_reader(warning.clone())));
-    }
+    say_as(Severity::Warning, warnings);
+}
+
+pub(crate) fn note(message: impl Into<Hint>) {
+    say_as(Severity::Note, &[message.into()]);
 }
 
 /// Prints notices to stderr, such as which Prometheus was discovered.
 pub(crate) fn inform(notices: &[impl Into<Hint> + Clone]) {
-    for notice in notices {
-        write_stderr(&format!("{}\n", for_reader(notice.clone())));
-    }
+    say_as(Severity::Info, notices);
 }
 
-/// Writes a message to stderr, word-wrapped if it is a terminal.
+/// Writes prose to stderr, word-wrapped if it is a terminal.
 pub(crate) fn write_stderr(text: &str) {
     write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
 }

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use super::preflight::may_bypass_owner;
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
-use crate::cli::ui::streams::inform;
+use crate::cli::ui::streams::{inform, note};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
-use crate::core::model::suggestion::{Suggestion, from_git, hint};
+use crate::core::model::suggestion::{Suggestion, from_git, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
 use crate::core::record::journal::Run;
@@ -79,9 +79,9 @@ impl<'a> Outlook<'a> {
         }
         refusals.extend(Box::pin(outlook.check_upstream(args, checkout, &wanted)).await?);
         if args.hold {
-            for CommandError { error, hints, .. } in refusals {
-                session.warn(&[error.to_string()]);
-                for hint in hints {
+            for refusal in refusals {
+                session.warn(&[refusal.message()]);
+                for hint in refusal.hints {
                     session.suggest(hint);
                 }
             }
@@ -113,9 +113,7 @@ impl<'a> Outlook<'a> {
     fn name_unrendered(&self) {
         let lines = unrendered(&self.workloads);
         if lines.is_empty() && self.workloads.iter().all(|watched| watched.source == Source::Absent) {
-            inform(
-                &["this directory does not have the manifests, so the deploy is checked only afterwards".to_owned()],
-            );
+            note("this directory does not have the manifests, so the deploy is checked only afterwards");
         }
         inform(&lines.into_iter().map(|line| format!("checked only after the deploy: {line}")).collect::<Vec<_>>());
     }
@@ -188,11 +186,11 @@ impl<'a> Outlook<'a> {
             if !values.is_empty() {
                 let message =
                     format!("{workload}, at {}: no run has validated {}", upstream.name, format_values(&values));
-                refusals.push(CommandError::refused(message).hint(if upstream.is_newer {
+                refusals.push(CommandError::refused(message).hint(shell(if upstream.is_newer {
                     "git pull --rebase"
                 } else {
                     "git push"
-                }));
+                })));
             }
         }
         Ok(refusals)

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::cli::environment::{self, Stream};
 use crate::cli::ui::signals::{self, exit_with_signal};
-use crate::cli::ui::streams::inform;
+use crate::cli::ui::streams::{inform, warn};
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::command_outcome::CommandOutcome;
@@ -72,9 +72,9 @@ impl<'a> DeployCommand<'a> {
                 let is_adopted = results.iter().all(|result| result.as_ref().is_ok_and(Outcome::is_success));
                 if *self.is_running.borrow() && !is_adopted {
                     let name = &self.name;
-                    write_line(&format!(
-                        "Warning: the workloads are released, but `{name}` is still running: any manifest that it applies now replaces the pods"
-                    ));
+                    warn(&[format!(
+                        "the workloads are released, but `{name}` is still running: any manifest that it applies now replaces the pods"
+                    )]);
                 }
                 (results, pending_command.await)
             }
@@ -146,9 +146,9 @@ impl<'a> DeployCommand<'a> {
         let name = &self.name;
         let was_skipped = !command_result?;
         if was_skipped {
-            write_line(&format!(
-                "Warning: `{name}` was not run: a workload could not be held, so its pods would have been replaced"
-            ));
+            warn(&[format!(
+                "`{name}` was not run: a workload could not be held, so its pods would have been replaced"
+            )]);
         }
         Ok(CommandOutcome::Written)
     }

@@ -29,6 +29,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::startup_mode;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
+use crate::cli::environment::Scope;
 use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
@@ -209,7 +210,7 @@ async fn execute(
     let Checked { targets, unchanged, restarted, expected, has_skipped, ignore_rules, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command, flags.clone(), output);
-    let notes = SharedNotes::default();
+    let notes = SharedNotes::new(Scope::current().said.clone(), targets.len());
     let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deployed = deploy.outcome(command_result);

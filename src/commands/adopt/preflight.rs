@@ -17,15 +17,17 @@ use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_hel
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
+use crate::cli::ui::streams::say;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Run;
-use crate::core::rollout::adopt::{Adoptable, preflight};
+use crate::core::rollout::adopt::{Adoptable, Warning, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::workflows::adoption::AdoptionPreflight;
 use crate::workflows::branch::ignored::{REMEDY, ignore_rule};
@@ -47,6 +49,8 @@ pub(super) struct Checked<'a> {
     pub has_skipped: bool,
     /// An undo leaves a higher value in a template.
     pub keeps_values: bool,
+    /// They are printed together, so that workloads share theirs.
+    warnings: Vec<Diagnostic>,
 }
 
 impl<'a> Checked<'a> {
@@ -82,13 +86,14 @@ impl<'a> Checked<'a> {
         Ok(())
     }
 
-    /// Prints the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
+    /// Notes the warnings of a workload that has passed, and keeps it as a target unless its template has the values.
     fn add(&mut self, args: &AdoptArgs, target: AdoptTarget<'a>) -> CommandResult<()> {
         let session = target.session;
         let Adoptable { workload, .. } = &target.adoptable;
-        let is_elsewhere = workload.reference.namespace != session.connection.namespace;
-        let label = workload.reference.label(is_elsewhere || args.selection.shows_namespaces());
-        session.warn(&target.adoptable.warnings(&label));
+        self.warnings.extend(target.adoptable.warnings().iter().map(|warning| match warning {
+            Warning::Sentence(text) => session.warning(text).about([target.label.clone()]),
+            Warning::Predicate(text) => session.warning(format!("{} {text}", target.label)),
+        }));
         session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
 
         if target.adoptable.is_already_adopted(args.verify_startup) {
@@ -233,5 +238,6 @@ pub(super) async fn check_all<'a>(
         progress::advance();
         checked.take(args, workload)?;
     }
+    say(std::mem::take(&mut checked.warnings));
     Ok(checked)
 }

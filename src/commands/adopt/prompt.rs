@@ -6,13 +6,14 @@ use super::before_deploy::{Announcements, Outlook};
 use super::preflight::Checked;
 use super::{AdoptArgs, AdoptTarget, context_name, deploy_command};
 use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::{inform, warn};
+use crate::cli::ui::streams::{inform, say, warn};
 use crate::core::preflight::startup::description;
 use crate::core::record::journal::outcome_name;
 use crate::core::rollout::adopt::Adoptable;
 use crate::render::control::run_origin;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::wording::changes;
+use crate::render::term::diagnostic::Diagnostic;
 use crate::render::term::text::plural;
 
 /// `None` if there is nothing to ask. The command runs even if no workload has to be held. On the deployed branch, it may
@@ -32,11 +33,9 @@ pub(super) fn deploy_prompt(
     let is_optional = checked.targets.is_empty() && checked.restarted.is_empty();
     if !args.preview.is_set() && (args.yes || (is_optional && !can_prompt())) {
         warn_of(std::mem::take(&mut announced));
-        let without_data = checked
-            .targets
-            .iter()
-            .filter_map(|target| Some(format!("{}: {}", target.label, target.adoptable.unmeasured.no_data_note()?)));
-        warn(&without_data.collect::<Vec<_>>());
+        say(checked.targets.iter().filter_map(|target| {
+            Some(Diagnostic::warning(target.adoptable.unmeasured.no_data_note()?).about([target.label.clone()]))
+        }));
         inform(&Vec::from_iter(time_for_new_pods(&checked.targets).map(|time| format!("this takes {time}"))));
     }
     announced.restarted.retain(|label| !checked.restarted.contains(label));

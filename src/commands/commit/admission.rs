@@ -19,7 +19,7 @@ pub(super) async fn check(
         let message = format!("{} cannot keep the values: {objection}", present.reference);
         return Err(CommandError::refused(message).hint("choose values that admission accepts unchanged"));
     }
-    chooser.session.warn_once(format!("{}: these values cannot be kept: {objection}", present.reference));
+    chooser.session.warn(&[format!("{}: these values cannot be kept: {objection}", present.reference)]);
     Ok(CommitItem { objection: Some(objection), ..item })
 }
 

@@ -95,7 +95,7 @@ impl Chooser<'_> {
         };
         let (situation, Chosen { standing, restored, left_out, is_undo }) = facts.decide(standing, &first_edit);
         for reason in left_out {
-            self.session.warn_once(format!("{}: {reason}", present.reference));
+            self.session.warn(&[format!("{}: {reason}", present.reference)]);
         }
 
         let evidence = evidence(present, &standing, restored.as_ref());

@@ -18,7 +18,7 @@ use super::skipped::{self, Cause, Skipped};
 use super::{admission, hazards, refusal};
 use crate::cli::session::read_concurrently;
 use crate::cli::ui::streams::{inform, warn, write_stderr};
-use crate::core::model::suggestion::hint;
+use crate::core::model::suggestion::{hint, shell};
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::record::persist::defaulting::with_live_requests;
@@ -462,5 +462,5 @@ fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandRe
     let stash =
         format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
     let message = format!("{} has uncommitted changes", dirty.join(", "));
-    Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
+    Err(CommandError::refused(message).hint(hint!["commit or stash them first: ", shell(stash)]))
 }

@@ -19,6 +19,6 @@ pub(super) async fn warn(session: &Session, present: &WorkloadState, item: &Comm
     let in_git = changes.iter().map(|change| (change.container.clone(), change.before)).collect();
     for warning in present.hazard_warnings(session, item.recommendation.containers(), &in_git, wanted, rechecked).await
     {
-        session.warn_once(format!("{}: {warning}", present.reference));
+        session.warn(&[format!("{}: {warning}", present.reference)]);
     }
 }

@@ -10,7 +10,7 @@ use super::selection::workload_label;
 use crate::cli::environment::{self, Stream};
 use crate::cli::session::Session;
 use crate::cli::ui::printer::document;
-use crate::cli::ui::streams::{print as print_text, stderr_columns, warn, write_stderr};
+use crate::cli::ui::streams::{note, print as print_text, stderr_columns, warn};
 use crate::core::base::name_list::name_list;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::new_pods::NewPods;
@@ -159,8 +159,8 @@ pub(super) fn note_schemas(items: &[CommitItem]) {
     let unchecked = items.iter().filter(|item| item.placement.is_schema_unchecked);
     let names = unchecked.map(|item| item.recommendation.workload.to_string()).collect::<Vec<_>>();
     if !names.is_empty() {
-        write_stderr(&format!(
-            "note: not checked against the chart's values schema, which needs a download for each check: {}\n",
+        note(format!(
+            "not checked against the chart's values schema, which needs a download for each check: {}",
             name_list(names, MAX_NAMES)
         ));
     }
@@ -169,7 +169,7 @@ pub(super) fn note_schemas(items: &[CommitItem]) {
 pub(super) fn note_unread_inputs(items: &[CommitItem]) {
     let edited = items.iter().filter(|item| !item.placement.changes.is_empty());
     for reason in edited.flat_map(|item| &item.placement.unread).collect::<BTreeSet<_>>() {
-        write_stderr(&format!("note: {}\n", sanitize(reason)));
+        note(reason);
     }
 }
 
@@ -178,7 +178,7 @@ pub(super) fn note_operators(items: &[CommitItem]) {
     let names = edited.filter_map(|item| item.placement.custom_resource.as_ref()).map(ToString::to_string);
     let names = name_list(names.collect::<BTreeSet<_>>(), MAX_NAMES);
     if !names.is_empty() {
-        write_stderr(&format!("note: the operator's reaction to the edit of {names} was not tested\n"));
+        note(format!("the operator's reaction to the edit of {names} was not tested"));
     }
 }
 
@@ -187,10 +187,7 @@ pub(super) fn note_scripts(items: &[CommitItem]) {
     let files = items.iter().flat_map(|item| item.placement.mentioned_in()).map(str::to_owned).collect::<BTreeSet<_>>();
     if !files.is_empty() {
         let names = name_list(files, MAX_NAMES);
-        write_stderr(&format!(
-            "note: the edited files are also mentioned in {}, which kapr does not run\n",
-            sanitize(&names)
-        ));
+        note(format!("the edited files are also mentioned in {}, which kapr does not run", sanitize(&names)));
     }
 }
 

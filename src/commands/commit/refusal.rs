@@ -43,9 +43,7 @@ pub(super) async fn explain(
     mut refusal: Refusal,
     item: &CommitItem,
 ) -> CommandResult<CommandError> {
-    for entry in &refusal.advice.unmatched_entries {
-        chooser.session.warn_once(entry.clone());
-    }
+    chooser.session.warn(&refusal.advice.unmatched_entries);
 
     if refusal.advice.lowers_others {
         let is_wanted = match &refusal.error {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use super::choice::{Choice, Chooser, evidence};
 use crate::core::model::resources::{format_values, restrict_to_keys};
-use crate::core::model::suggestion::{command, hint};
+use crate::core::model::suggestion::{command, hint, shell};
 use crate::core::review::Retraction;
 use crate::core::review::history::undo_marker;
 use crate::error::{CommandError, CommandResult};
@@ -108,7 +108,7 @@ impl Chooser<'_> {
             .hint(hint![
                 "if git never had them, deploy it as it is: ",
                 command("adopt", &present.reference),
-                " -- COMMAND"
+                shell(" -- COMMAND")
             ]))
     }
 }

@@ -9,7 +9,7 @@
 use super::choice::{Choice, Chooser, evidence};
 use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
-use crate::core::model::suggestion::{Hint, command, hint};
+use crate::core::model::suggestion::{Hint, command, hint, shell};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
@@ -145,7 +145,7 @@ impl Chooser<'_> {
         let remedy = hint!["to restore the old ones on the deployed branch: ", undo];
         // A branch with commits of its own is about something else, and must stay free to merge.
         if has_own_changes {
-            present.warn([format!("{message}; {}", self.session.connection_flags.show(remedy))]);
+            self.session.warn(&[hint![format!("{}: {message}; ", present.reference), remedy]]);
             return Ok(());
         }
         Err(CommandError::refused(message).hint(remedy))
@@ -272,7 +272,7 @@ impl Chooser<'_> {
             if old.settings().count() < left.settings().count() {
                 let message =
                     format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
-                return Err(CommandError::refused(message).hint(format!("git revert {}", proposal.commit)));
+                return Err(CommandError::refused(message).hint(shell(format!("git revert {}", proposal.commit))));
             }
 
             left.settings().for_each(|one| rejected.values.set(one));

@@ -152,7 +152,8 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult<Co
     if args.yes || !has_work {
         session.warn(&warnings);
     }
-    let prompt = confirmation_prompt(args, session, &plans).warnings(session.connection_flags.messages(warnings));
+    let prompt = confirmation_prompt(args, session, &plans)
+        .warnings(warnings.iter().map(|warning| session.connection_flags.line(warning)));
     if has_work && !confirm(prompt, args.yes)? {
         return Ok(CommandOutcome::Cancelled);
     }
@@ -274,7 +275,7 @@ fn second_signal_message(args: &EvictArgs, session: &Session, plans: &[Namespace
         let requests = plan.selected.targets.iter().map(|target| request_name(target, &session.process.operator));
         let operands = format!(" --ignore-not-found evictionrequests {}", requests.collect::<Vec<_>>().join(" "));
         let delete = Suggestion::kubectl("delete").in_namespace(&plan.namespace).with_flags(&operands);
-        parts.push(format!("withdraw the remaining requests with: {}", flags.show(delete)));
+        parts.push(format!("withdraw the remaining requests with `{}`", flags.show(delete)));
     }
     parts.join("; ")
 }

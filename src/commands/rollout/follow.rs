@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::environment::Scope;
 use crate::cli::session::Session;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
@@ -93,6 +94,7 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
     }
     let mut args = args.clone();
     loop {
+        Scope::current().said.forget();
         let newer = NewerRecommendation::default();
         let poll: BackgroundTask<'_> =
             Box::new(|run| Box::pin(supersede_on_change(&args, session, &spec, &newer, run)));

@@ -112,7 +112,7 @@ async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandRe
 /// A live view if stdout is a terminal; otherwise one line per change on stdout.
 fn screen(session: &Session) -> Screen {
     let mut mode = session.mode();
-    let mut streams = Streams { stdout: environment::current().stdout(), watching: true, ..session.streams() };
+    let mut streams = Streams { watching: true, ..session.streams() };
     if mode.progress == Progress::Plain
         || (mode.progress == Progress::Live && !environment::is_terminal(Stream::Stdout))
     {

@@ -142,7 +142,6 @@ fn the_prompt_has_the_plans_warnings() {
     let preflight = testing::preflight_report(workload, &pods, &spec);
     let want = [
         "step 50 means 50 pods, but only 3 are eligible; did you mean 50%?",
-        "a one-pod step is added first",
         "3 pods: HorizontalPodAutoscaler \"web\" targets 80% of requests.cpu: 16m per pod now, 32m after the resize; the same load scales to fewer pods",
         "3 pods: container app restarts because of its resizePolicy",
     ];

@@ -1,5 +1,6 @@
 //! The text output of `adopt`. Workloads are adopted concurrently, so each line starts with the workload's name.
 
+mod messages;
 mod summary;
 
 use std::io;
@@ -9,10 +10,9 @@ use jiff::Timestamp;
 use self::summary::Adopted;
 pub(crate) use self::summary::{Row, SharedNotes};
 use super::connection_flags::ConnectionFlags;
-use super::rollout::caveats::Detail;
 use super::rollout::{checks, wording};
+use super::term::diagnostic::Diagnostic;
 use super::term::sink::Sink;
-use super::term::text;
 use super::{Reporter, Streams};
 use crate::core::base::level::Level;
 use crate::core::model::suggestion::{Hint, Purpose, Suggestion, Verb, command, deploy_command, hint};
@@ -47,6 +47,7 @@ impl AdoptReporter {
         streams: Streams,
         columns: usize,
     ) -> Self {
+        shared.lock().messages.start_reporter();
         Self {
             workload,
             stderr: Sink::new(streams.stderr),
@@ -61,13 +62,16 @@ impl AdoptReporter {
     }
 
     fn log(&mut self, message: impl Into<Hint>) {
-        let line = format!("{}: {}\n", self.workload, self.flags.message(message));
-        self.stderr.write(&text::wrap_paragraphs(&line, self.columns));
+        self.report(Diagnostic::info(self.flags.line(message)));
     }
 
-    fn suggest(&mut self, command: Suggestion) {
-        let command = self.flags.show(command);
-        self.stderr.write(&format!("    {command}\n"));
+    fn report(&mut self, diagnostic: Diagnostic) {
+        self.shared.lock().messages.add(diagnostic.about([self.workload.clone()]));
+    }
+
+    fn write_due(&mut self, now: Timestamp) {
+        let text = self.shared.lock().messages.take_due(now, self.columns);
+        self.stderr.write(&text);
     }
 
     /// Helm syncs nothing by itself, so the deploy command is the one that applies the manifest.
@@ -78,14 +82,14 @@ impl AdoptReporter {
     fn report_hold(&mut self, left: Option<String>) {
         self.has_reported_hold = true;
         let by = self.deployer.as_ref().map_or_else(String::new, |deployer| format!(" by {deployer}"));
-        let sync = self.sync_command().map(|sync| self.flags.show(sync));
-        if !self.shared.lock().deployers.insert((by.clone(), sync.clone())) {
-            return self.log("held until its manifest is applied");
-        }
         let left = left.map_or_else(String::new, |left| format!(" ({left})"));
-        self.log(format!("held until its manifest is applied{by}{left}"));
-        if let Some(sync) = sync {
-            self.stderr.write(&format!("  to sync now: {sync}\n"));
+        // The first workload's time stands for all, which are held within seconds.
+        let held = self.shared.lock().holds.entry(by.clone()).or_insert_with(|| format!("{by}{left}")).clone();
+        self.log(format!("held until its manifest is applied{held}"));
+
+        if let Some(sync) = self.sync_command() {
+            let line = self.flags.hint_line(hint!["  to sync now: ", sync]);
+            self.shared.lock().messages.add(Diagnostic::info(line));
         }
     }
 
@@ -93,32 +97,28 @@ impl AdoptReporter {
         if result.outcome != Outcome::Done(Goal::Persisted) {
             self.shared.lock().reasons.insert(self.workload.clone(), result_line(result));
         }
-        let mut lines = wording::cause(result).into_iter().chain(wording::final_notes(result)).collect::<Vec<_>>();
-        // The checks are those of the run's own pods, and would contradict a failure on newer ones.
-        let has_failed_on_new_pods = result.outcome == Outcome::Partial(Goal::Validated);
+        let mut lines = Vec::from_iter(wording::cause(result).map(Diagnostic::info));
+        lines.extend(wording::final_notes(result));
         if result.outcome.is_success() && self.is_wide {
             self.shared.lock().checks.push((result.checks, result.check_scope.clone(), self.is_single));
-        } else if !result.outcome.is_success() && !has_failed_on_new_pods {
-            lines.extend(checks::of_result(result, self.is_single, Detail::Brief(self.columns)));
+        } else if !result.outcome.is_success() {
+            // The checks that have passed are those of the earlier run, and would contradict the failure.
+            lines.extend(checks::not_passed(result).into_iter().map(Diagnostic::info));
         }
-        if self.is_wide || !result.outcome.is_success() {
-            self.shared
-                .lock()
-                .caveats
-                .extend(checks::startup_warning(result).map(|warning| format!("Warning: {warning}")));
-        }
+        lines.extend(checks::startup_warning(result).map(Diagnostic::warning));
         let undo = result.next.iter().find(|next| next.verb == Verb::Rollback);
         let adopted =
             Adopted { undo: undo.map(|undo| self.flags.show(undo.clone())), has_kept_pods: result.has_kept_pods };
         self.shared.lock().adopted.insert(self.workload.clone(), adopted);
         for line in lines {
-            self.log(line);
+            self.report(line);
         }
         let is_released = result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
         if matches!(result.conclusion, Conclusion::Stopped(_)) {
-            self.log("the template may already have the values. To finish or undo the adoption:");
-            for verb in ["resume", "rollback"] {
-                self.suggest(command(verb, &result.workload));
+            self.log("the template may already have the values");
+            for (purpose, verb) in [("finish", "resume"), ("undo", "rollback")] {
+                let hint = hint![format!("  to {purpose} the adoption: "), command(verb, &result.workload)];
+                self.shared.lock().messages.add(Diagnostic::info(self.flags.hint_line(hint)));
             }
         } else if self.has_reported_hold && is_released && !result.new_pod_values.is_empty() {
             self.log(
@@ -141,10 +141,12 @@ impl Reporter for AdoptReporter {
     fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.is_single = started.eligible == 1,
-            Event::Notice { level: Level::Warning, message } => self.log(hint!["Warning: ", message]),
+            Event::Notice { level: Level::Warning, message } => {
+                self.report(Diagnostic::warning(self.flags.line(message)));
+            }
             Event::Notice { level: Level::Caveat, .. } if !self.is_wide => {}
             Event::Notice { level: Level::Caveat, message } => {
-                self.shared.lock().caveats.insert(self.flags.message(message));
+                self.shared.lock().caveats.push(Diagnostic::info(self.flags.line(message)));
             }
             Event::Notice { message, .. } => self.log(message),
             Event::Waiting { on: Some(on) } if !self.has_reported_hold && matches!(on.reason, WaitReason::Deploy) => {
@@ -153,9 +155,16 @@ impl Reporter for AdoptReporter {
             Event::Result(result) => self.report_result(result),
             _ => {}
         }
+        self.write_due(at);
+    }
+
+    fn tick(&mut self, now: Timestamp) {
+        self.write_due(now);
     }
 
     fn finish(&mut self) -> io::Result<()> {
+        let text = self.shared.lock().messages.end_reporter(self.columns);
+        self.stderr.write(&text);
         self.stderr.finish()
     }
 }
@@ -169,11 +178,9 @@ fn result_line(result: &RunResult) -> String {
         Conclusion::Ended(RunOutcome::Persisted) => {
             "the template has the values, but see the warnings above".to_owned()
         }
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
-            "not adopted; the workload is released".to_owned()
-        }
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => "the workload is released".to_owned(),
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
-            "not adopted; the workload is released, and its admission policy is pending".to_owned()
+            "the workload is released, and its admission policy is pending".to_owned()
         }
         _ => {
             let (_, _, message) = wording::outcome(result);
@@ -186,12 +193,15 @@ fn result_line(result: &RunResult) -> String {
 mod tests {
     use super::*;
     use crate::render::event_fixtures::SharedBuffer;
+    use crate::render::term::diagnostic::Said;
 
     #[test]
     fn the_sync_command_is_shown_once_for_each_context() {
         let (output, shared) = (SharedBuffer::default(), SharedNotes::default());
         for context in ["eu", "eu", "us"] {
             let streams = Streams {
+                stdout_columns: usize::MAX,
+                said: Said::default(),
                 stdout: Box::new(io::sink()),
                 stderr: Box::new(output.clone()),
                 size: Box::new(|| None),
@@ -200,7 +210,9 @@ mod tests {
                 flags: ConnectionFlags::default().with_context(Some(context)),
             };
             let deployer = Deployer { tool: ManagedBy::Flux, kind: "Kustomization", name: None, namespace: None };
-            AdoptReporter::new("web".into(), Some(deployer.into()), shared.clone(), streams, 80).report_hold(None);
+            let mut reporter = AdoptReporter::new("web".into(), Some(deployer.into()), shared.clone(), streams, 80);
+            reporter.report_hold(None);
+            reporter.finish().unwrap();
         }
         let text = output.text();
         let syncs = text.lines().filter(|line| line.contains("to sync now")).collect::<Vec<_>>();

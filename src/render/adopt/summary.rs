@@ -1,9 +1,10 @@
 //! The end of `adopt`: a row for each workload, each caveat once, and the next step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::messages::Messages;
 use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -12,6 +13,7 @@ use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::rollout::caveats::Caveats;
 use crate::render::rollout::state_style::{BAD, GOOD};
+use crate::render::term::diagnostic::{Diagnostic, Said};
 use crate::render::term::table::{Column, DETAIL_INDENT, Table};
 use crate::render::term::text;
 
@@ -37,11 +39,12 @@ pub(crate) struct SharedNotes(Arc<Mutex<Notes>>);
 
 #[derive(Default)]
 pub(super) struct Notes {
-    /// Each with its sync command, which differs between contexts.
-    pub deployers: BTreeSet<(String, Option<String>)>,
+    pub messages: Messages,
+    /// By deployer, how the first hold was described.
+    pub holds: BTreeMap<String, String>,
     /// By label, for the outcomes that need one.
     pub reasons: BTreeMap<String, String>,
-    pub caveats: BTreeSet<String>,
+    pub caveats: Vec<Diagnostic>,
     /// By label. The outcome of its row says whether the adoption has held.
     pub adopted: BTreeMap<String, Adopted>,
     pub checks: Vec<(Checks, CheckScope, bool)>,
@@ -62,7 +65,7 @@ impl Notes {
     fn table(&self, rows: &[&Row], columns: usize) -> String {
         let mut table = Table::new(COLUMNS, false);
         for row in rows {
-            table.row([row.label.clone(), row.outcome.text().to_owned()]);
+            table.row([row.label.clone(), outcome_cell(&row.outcome).to_owned()]);
         }
         let room = columns.saturating_sub(DETAIL_INDENT.len());
         let reason_of = |row: &&Row| {
@@ -74,6 +77,10 @@ impl Notes {
 }
 
 impl SharedNotes {
+    pub(crate) fn new(said: Said, workloads: usize) -> Self {
+        Self(Arc::new(Mutex::new(Notes { messages: Messages::new(said, workloads), ..Notes::default() })))
+    }
+
     pub(crate) fn note_other_restarts(&self) {
         self.lock().has_other_restarts = true;
     }
@@ -91,14 +98,15 @@ impl SharedNotes {
         let notes = self.lock();
         let mut rows = rows.iter().collect::<Vec<_>>();
         rows.sort_by_key(|row| !row.outcome.is_success());
-        let mut summary = notes.table(&rows, columns) + "\n";
+        let is_one_success = matches!(rows[..], [only] if only.outcome.is_success() && notes.reasons.is_empty());
+        let mut summary = if is_one_success { String::new() } else { notes.table(&rows, columns) + "\n" };
         let runs =
             notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
-        let caveats = notes.caveats.iter().cloned().chain(Caveats::of_runs(&runs).brief(columns));
         let needs_commit = notes.steps.iter().any(|(step, _)| step.verb == Verb::Commit);
-        for line in caveats.chain(needs_commit.then(|| COMMIT_ADVICE.to_owned())) {
-            let _ = writeln!(summary, "{}", text::wrap_hanging(&text::sanitize(&line), columns));
-        }
+        let advice =
+            Caveats::of_runs(&runs).brief(columns).into_iter().chain(needs_commit.then(|| COMMIT_ADVICE.to_owned()));
+        summary += &Said::default().say(notes.caveats.iter().cloned().chain(advice.map(Diagnostic::info)), columns);
+
         let persisted = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted));
         let adopted = persisted.filter_map(|row| notes.adopted.get(&row.label)).collect::<Vec<_>>();
         let _ =
@@ -122,15 +130,26 @@ impl SharedNotes {
 
 fn totals(rows: &[&Row], adopted: &[&Adopted], has_other_restarts: bool) -> String {
     let workloads = text::plural(rows.len(), "workload");
+    let all_done = match rows {
+        [only] => format!("{} {}", text::sanitize(&only.label), only.outcome.text()),
+        _ => format!("{workloads} done"),
+    };
     let done = rows.iter().filter(|row| row.outcome.is_success()).count();
     let changed = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted)).count();
     if done < rows.len() {
         format!("{BAD} {done} of {workloads} done")
     } else if adopted.is_empty() {
-        format!("{GOOD} {workloads} done")
+        format!("{GOOD} {all_done}")
     } else if !has_other_restarts && adopted.len() == changed && adopted.iter().all(|one| one.has_kept_pods) {
-        format!("{GOOD} {workloads} done: new pods get the values, and no pod was restarted")
+        format!("{GOOD} {all_done}: new pods get the values, and no pod was restarted")
     } else {
-        format!("{GOOD} {workloads} done: new pods get the values")
+        let restarts = if has_other_restarts { "; the deploy may have restarted others" } else { "" };
+        format!("{GOOD} {all_done}: new pods get the values{restarts}")
     }
+}
+
+/// That the values are validated is no news here.
+fn outcome_cell(outcome: &Outcome) -> &'static str {
+    let is_released = matches!(outcome, Outcome::Partial(Goal::Validated) | Outcome::StoppedWhilePersisting(_));
+    if is_released { "not adopted" } else { outcome.text() }
 }

@@ -24,5 +24,7 @@ use crate::core::eviction::event::Event;
 /// The reporter of an eviction.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let (tree, flags) = (Tree::new(streams.flags.clone()), streams.flags.clone());
-    select_reporter(mode, streams, tree, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout, flags))
+    let (columns, is_wide) = (streams.stdout_columns, streams.is_wide);
+    let summary = |sink| Summary::new(sink, mode.color_stdout, flags).shown_at(columns, is_wide);
+    select_reporter(mode, streams, tree, Plain::new, Json::new, summary)
 }

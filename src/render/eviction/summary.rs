@@ -1,4 +1,4 @@
-//! The final eviction summary, written to stdout.
+//! The final eviction summary, written to stdout. Its verdict comes last, so that it stays on the screen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,13 +13,13 @@ use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, GOOD, WARNING};
 use crate::render::rollout::wording::signal_name;
 use crate::render::term::sink::Sink;
-use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::style::{Line, TextStyle, wrap_lines};
 use crate::render::term::text;
 
 /// Collects events and prints only the result.
@@ -27,6 +27,8 @@ pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
     flags: ConnectionFlags,
+    columns: usize,
+    is_wide: bool,
     context: Option<String>,
     started_at: Option<Timestamp>,
     /// What last blocked each pod.
@@ -46,11 +48,18 @@ impl Summary {
             sink,
             colored,
             flags,
+            columns: usize::MAX,
+            is_wide: false,
             context: None,
             started_at: None,
             blockers: BTreeMap::new(),
             unresponsive: BTreeMap::new(),
         }
+    }
+
+    /// With `-o wide`, the mode and every pod are listed.
+    pub(crate) fn shown_at(self, columns: usize, is_wide: bool) -> Self {
+        Self { columns, is_wide, ..self }
     }
 
     fn render(&self, at: Timestamp, result: &EvictResult) -> String {
@@ -65,40 +74,74 @@ impl Summary {
             Outcome::Evicted | Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
             Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
-        let first =
+        let verdict =
             Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, headline(result));
-        let mut lines = vec![first, Line::new()];
+        let mut lines = Vec::new();
         lines.extend(self.context.as_deref().map(|context| field("context", text::sanitize(context).into_owned())));
         if !result.nodes.is_empty() {
             lines.push(field("nodes", result.nodes.join(", ")));
         }
         lines.push(field("namespace", text::sanitize(&result.namespace).into_owned()));
         let took = self.started_at.map_or(String::new(), |started_at| format!(", in {}", text::age_at(started_at, at)));
-        if result.mode != Mode::Request {
+        if self.is_wide && result.mode != Mode::Request {
             lines.push(field("mode", format!("{}{took}", wording::mode(result.mode))));
         }
-        let mut pods = result.pods.iter().collect::<Vec<_>>();
-        if pods.len() > MAX_PODS {
-            pods.sort_by_key(|pod| (pod.responder_failure.is_none(), pod.outcome.is_evicted()));
-        }
-        for (index, pod) in pods.into_iter().take(MAX_PODS).enumerate() {
-            let responder_note = self
-                .unresponsive
-                .get(&pod.uid)
-                .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
-            let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
-            lines.push(pod_line(if index == 0 { "pods" } else { "" }, pod, blocker, &self.flags));
-            lines.extend(pod.responders.iter().filter_map(responder_line));
-        }
-        if result.pods.len() > MAX_PODS {
-            let more = result.pods.len() - MAX_PODS;
-            lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
-        }
+        lines.extend(self.pod_lines(at, result));
         lines.extend(
             result.warnings.iter().take(MAX_PODS).map(|warning| field("warning", text::sanitize(warning).into_owned())),
         );
         lines.extend(self.next_commands(result));
-        lines.iter().map(|line| line.render(usize::MAX, self.colored) + "\n").collect()
+        lines.extend([Line::new(), verdict]);
+        wrap_lines(lines, self.columns, self.colored)
+    }
+
+    /// Counts the pods that went as planned, and lists the others. Those with the same fate share a line.
+    fn pod_lines(&self, at: Timestamp, result: &EvictResult) -> Vec<Line> {
+        let lists_all = self.is_wide || result.pods.len() == 1;
+        let (mut listed, planned) = result.pods.iter().partition::<Vec<_>, _>(|pod| lists_all || !went_as_planned(pod));
+        if listed.len() > MAX_PODS {
+            listed.sort_by_key(|pod| (pod.responder_failure.is_none(), pod.outcome.is_evicted()));
+        }
+
+        let mut fates = Vec::<Fate>::new();
+        for pod in listed {
+            let fate = self.fate(at, pod);
+            match fates
+                .iter_mut()
+                .find(|known| !lists_all && known.text == fate.text && known.responders == fate.responders)
+            {
+                Some(known) => known.names.extend(fate.names),
+                None => fates.push(fate),
+            }
+        }
+
+        let mut values = Vec::new();
+        if !planned.is_empty() {
+            values.push(Line::new().with(TextStyle::Good, GOOD).then(format!(" {} went as planned", planned.len())));
+        }
+        let more: usize = fates.iter().skip(MAX_PODS).map(|fate| fate.names.len()).sum();
+        values.extend(fates.into_iter().take(MAX_PODS).flat_map(Fate::lines));
+        values.extend((more > 0).then(|| format!("{} {more} more: -o json lists all", text::ELLIPSIS).into()));
+        labeled("pods", values)
+    }
+
+    fn fate(&self, at: Timestamp, pod: &PodResult) -> Fate {
+        let unresponsive = self.unresponsive.get(&pod.uid);
+        let silence =
+            unresponsive.map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
+        let stays = matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. });
+        let blocker = self.blockers.get(&pod.uid).cloned().or(silence).filter(|_| stays);
+
+        let (symbol, style, state) = wording::pod_style(pod.outcome.state());
+        let reasons = [Hint::from(pod.outcome.message()), blocker.unwrap_or_default().into()];
+        let reasons = Hint::join(reasons.into_iter().filter(|reason| !reason.is_empty()), "; ");
+        let separator = if reasons.is_empty() { "" } else { ": " };
+        Fate {
+            symbol: Line::new().with(style, symbol),
+            names: vec![wording::pod_name(pod.namespace.as_deref(), &pod.name)],
+            text: self.flags.line(hint![state, separator, reasons]),
+            responders: pod.responders.iter().filter_map(responder_line).collect(),
+        }
     }
 
     /// Tracks what the pod waits for. A withdrawal does not clear it, because it explains why the pod was not evicted.
@@ -124,32 +167,45 @@ impl Summary {
         let respond = |pod: &PodResult| {
             let (name, _) = self.unresponsive.get(&pod.uid)?;
             let respond = Suggestion::kapr("respond").in_namespace(pod.namespace.as_ref().unwrap_or(&result.namespace));
-            Some(self.flags.show(respond.with_flags(&format!(" --name {name} --exec COMMAND"))))
+            Some(Hint::from(respond.with_flags(&format!(" --name {name} --exec COMMAND"))))
         };
         let mut next = Vec::from_iter(not_evicted.filter_map(respond).collect::<BTreeSet<_>>());
         if !next.is_empty() {
-            next.push("or evict without responders: --mode api".to_owned());
+            next.push("or evict without responders: --mode api".into());
         }
-        next.extend(result.next.iter().map(|command| self.flags.show(command.clone())));
-        let label = |index| if index == 0 { "next" } else { "" };
-        next.iter().enumerate().map(|(index, text)| field(label(index), text::sanitize(text).into_owned())).collect()
+        next.extend(result.next.iter().cloned().map(Hint::from));
+        labeled("next", next.into_iter().map(|hint| self.flags.hint_line(hint)).collect())
     }
 }
 
-fn field(label: &'static str, value: String) -> Line {
-    Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
+/// What has become of some pods.
+struct Fate {
+    symbol: Line,
+    names: Vec<String>,
+    text: Line,
+    responders: Vec<Line>,
 }
 
-fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>, flags: &ConnectionFlags) -> Line {
-    let (symbol, style, state) = wording::pod_style(pod.outcome.state());
-    let message = flags.message(pod.outcome.message());
-    let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
-    let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
-    let tail = tail.collect::<Vec<_>>().join("; ");
-    let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
-    field(label, String::new())
-        .with(style, symbol)
-        .with(TextStyle::Plain, format!(" {}  {state}{tail}", wording::pod_name(pod.namespace.as_deref(), &pod.name)))
+impl Fate {
+    fn lines(self) -> impl Iterator<Item = Line> {
+        let names = text::list(self.names.iter().map(String::as_str), MAX_PODS);
+        std::iter::once(self.symbol.then(format!(" {names}  ")).then(self.text)).chain(self.responders)
+    }
+}
+
+fn went_as_planned(pod: &PodResult) -> bool {
+    let was_interrupted = pod.responders.iter().any(|responder| responder.state == ResponderState::Interrupted);
+    pod.outcome.is_evicted() && pod.responder_failure.is_none() && !was_interrupted
+}
+
+/// Only the first line has the label.
+fn labeled(label: &'static str, values: Vec<Line>) -> Vec<Line> {
+    let labels = std::iter::once(label).chain(std::iter::repeat(""));
+    labels.zip(values).map(|(label, value)| field(label, value)).collect()
+}
+
+fn field(label: &'static str, value: impl Into<Line>) -> Line {
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), LABEL_WIDTH)).then(value)
 }
 
 /// How a responder ended, if the eviction went on after it.
@@ -160,7 +216,7 @@ fn responder_line(responder: &ResponderView) -> Option<Line> {
         ResponderState::Interrupted => "interrupted before it completed",
         ResponderState::Inactive | ResponderState::Active | ResponderState::Canceled => return None,
     };
-    Some(field("", format!("  {}: {}", text::sanitize(&responder.name), text::sanitize(result))))
+    Some(format!("  {}: {}", text::sanitize(&responder.name), text::sanitize(result)).into())
 }
 
 pub(super) fn headline(result: &EvictResult) -> String {

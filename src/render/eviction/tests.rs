@@ -11,6 +11,7 @@ use crate::core::eviction::order::{EVICTOR, EVICTOR_PRIORITY, Responder};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::SharedBuffer;
@@ -287,7 +288,8 @@ fn the_summary_keeps_failed_responders_and_warnings() {
 
 #[test]
 fn a_command_in_the_live_view_can_be_pasted() {
-    let lines = super::tree::notice_lines("to finish, run: kubectl kapr evict pod/web-1 -n shop", 33, 3);
+    let evict = Suggestion::kapr("evict").operand("pod/web-1").in_namespace("shop");
+    let lines = super::tree::notice_lines(ConnectionFlags::default().line(hint!["to finish, run: ", evict]), 33, 3);
 
     let shown = lines.iter().map(|line| line.render(33, false)).collect::<Vec<_>>();
     assert_eq!(shown, ["⚠ to finish, run:", "  kubectl kapr evict pod/web-1 \\", "  -n shop"]);

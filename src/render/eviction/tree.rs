@@ -29,7 +29,7 @@ pub(crate) struct Tree {
     /// The message of the last mode change.
     mode_message: Option<String>,
     /// The last notice, shown in the footer.
-    notice: Option<String>,
+    notice: Option<Line>,
 }
 
 /// Maximum width of a responder name.
@@ -161,7 +161,7 @@ impl LiveView for Tree {
                 self.pods.insert((position, pod.uid.clone()), pod.as_ref().clone());
             }
             Event::Mode { message, .. } => self.mode_message = Some(self.flags.message(message)),
-            Event::Notice { message, .. } => self.notice = Some(self.flags.message(message)),
+            Event::Notice { message, .. } => self.notice = Some(self.flags.line(message)),
             Event::Result(_) => {}
         }
     }
@@ -171,7 +171,7 @@ impl LiveView for Tree {
         let mut lines = self.header_lines(*started_at, started, now);
         let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
-            footer.extend(notice_lines(notice, columns, height / 4 + 1));
+            footer.extend(notice_lines(notice.clone(), columns, height / 4 + 1));
         }
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.pods.values().collect::<Vec<_>>();
@@ -214,18 +214,16 @@ fn state_counts(states: &[PodState]) -> String {
 }
 
 /// A live view cannot let the terminal wrap a line, so a command at the end continues its lines as a shell does.
-pub(super) fn notice_lines(notice: &str, columns: usize, max_lines: usize) -> Vec<Line> {
+pub(super) fn notice_lines(mut notice: Line, columns: usize, max_lines: usize) -> Vec<Line> {
     const CONTINUATION: &str = " \\";
 
-    let start =
-        notice.match_indices(": ").map(|(at, colon)| at + colon.len()).find(|at| text::starts_command(&notice[*at..]));
-    let (sentence, command) = notice.split_at(start.unwrap_or(notice.len()));
-    let mut lines = wrap_with_symbol("⚠", TextStyle::Attention, sentence.trim_end(), columns, max_lines);
+    let command = notice.take_last_command();
+    let mut lines = wrap_with_symbol("⚠", TextStyle::Attention, notice.to_plain().trim_end(), columns, max_lines);
     if command.is_empty() {
         return lines;
     }
 
-    let parts = text::wrap(command, columns.saturating_sub(2 + CONTINUATION.len()), max_lines);
+    let parts = text::wrap(&command, columns.saturating_sub(2 + CONTINUATION.len()), max_lines);
     let is_whole = parts.join(" ") == command;
     let shown = if is_whole {
         parts.join(&format!("{CONTINUATION}\n"))

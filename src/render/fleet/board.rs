@@ -9,9 +9,10 @@ use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::rollout::checks::grouped_by_text;
+use crate::render::rollout::checks::about_members;
 use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::{state_style, waits};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -31,7 +32,7 @@ pub(crate) struct Board {
 #[derive(Debug)]
 struct MemberWarning {
     member: usize,
-    text: String,
+    text: Line,
 }
 
 /// The displayed state of a workload.
@@ -192,8 +193,7 @@ impl LiveView for Board {
             }
             FleetEvent::Run { member, event } => {
                 if let RunEvent::Notice { level: Level::Warning, message } = event {
-                    let text = text::sanitize(&self.flags.message(message)).into_owned();
-                    self.warnings.push(MemberWarning { member: *member, text });
+                    self.warnings.push(MemberWarning { member: *member, text: self.flags.line(message) });
                 }
                 self.rows[*member].apply(at, event);
             }
@@ -246,9 +246,10 @@ impl LiveView for Board {
         matches!(event, FleetEvent::Total(_))
     }
 
-    fn persistent_lines(&self) -> Vec<String> {
+    fn lasting_warnings(&self) -> Vec<Diagnostic> {
         let Some(started) = &self.started else { return Vec::new() };
-        let warnings = self.warnings.iter().map(|warning| (&started.members[warning.member], warning.text.clone()));
-        grouped_by_text(warnings).into_iter().map(|warning| format!("Warning: {warning}\r\n")).collect()
+        let warnings =
+            self.warnings.iter().map(|one| (&started.members[one.member], Diagnostic::warning(one.text.clone())));
+        about_members(warnings)
     }
 }

@@ -1,4 +1,4 @@
-//! The lines of a fleet's summary that tell measured decreases from those that were checked for readiness only.
+//! The lines of a fleet's summary that tell measured decreases from those that were not checked against metrics.
 
 use super::member_name;
 use crate::core::base::name_list::name_list;
@@ -22,9 +22,11 @@ pub(super) fn unmeasured_lines(items: &[FleetItem], is_multi_context: bool) -> V
     }
 
     let measured = items.iter().filter(|item| item.cut_evidence().is_some_and(CutEvidence::has_metrics));
-    let measured = plural(measured.count(), "decrease");
     let all = name_list(without_data.iter().chain(&others), MAX_NAMES);
-    let mut lines = vec![format!("{measured} measured, {unmeasured} checked for readiness only: {all}")];
+    let mut lines = vec![match measured.count() {
+        0 => "no decrease was checked against metrics".to_owned(),
+        count => format!("{} measured, {unmeasured} not checked against metrics: {all}", plural(count, "decrease")),
+    }];
     if !without_data.is_empty() {
         lines.push(format!("Prometheus had no data for {}", name_list(&without_data, MAX_NAMES)));
     }

@@ -16,7 +16,7 @@ mod tests;
 use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
-pub(crate) use self::plan::{KEEP_GOING_ADVICE, PlanTable, stop_verdict};
+pub(crate) use self::plan::{KEEP_GOING_ADVICE, PlanTable, planned_warnings, stop_verdict};
 use self::summary::Summary;
 use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::sink::Sink;
@@ -32,8 +32,9 @@ const BUDGET_EXCEEDED: &str = "too many failures: not starting more workloads";
 /// The reporter of a fleet.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let terminal_width = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
-    let (flags, is_wide) = (streams.flags.clone(), streams.is_wide);
-    let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone()).wide(is_wide);
+    let terminal_width = terminal_width.min(streams.stdout_columns);
+    let (flags, is_wide, said) = (streams.flags.clone(), streams.is_wide, streams.said.clone());
+    let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone()).wide(is_wide).after(said);
     select_reporter(mode, streams, Board::new(flags.clone()), Plain::new, Json::new, summary)
 }
 
@@ -46,7 +47,8 @@ pub(crate) fn summary_reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter
         (OutputFlag::Json, Progress::Json | Progress::Quiet) => (Box::new(std::io::sink()) as _, false),
         (OutputFlag::Json, Progress::Live | Progress::Plain) => (streams.stderr, mode.color_stderr),
     };
-    Box::new(Summary::new(Sink::new(writer), terminal_width, colored, streams.flags).wide(streams.is_wide))
+    let summary = Summary::new(Sink::new(writer), terminal_width.min(streams.stdout_columns), colored, streams.flags);
+    Box::new(summary.wide(streams.is_wide).after(streams.said))
 }
 
 /// `deployment/web in shop`, followed by `of CONTEXT` if `with_context` is set.

@@ -6,15 +6,15 @@ use std::time::Duration;
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::base::name_list::name_list;
-use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::fleet::starts::Start;
 use crate::core::rollout::fleet::{FleetItem, FleetMember, RequestsDelta};
 use crate::core::rollout::outcome::Outcome;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::caveats::Caveats;
-use crate::render::rollout::checks::grouped_by_text;
+use crate::render::rollout::checks::{about_members, single_replicas};
 use crate::render::rollout::state_style;
+use crate::render::term::diagnostic::{Diagnostic, Said, grouped};
 use crate::render::term::text::{self, plural, sanitize, wrap_hanging};
 
 /// The most workloads that a table before a prompt lists.
@@ -54,64 +54,60 @@ pub(crate) fn stop_verdict(members: &[&FleetMember]) -> Option<String> {
 }
 
 impl PlanTable<'_> {
-    pub(crate) fn text(&self, columns: usize) -> String {
+    /// Its notes count as `said` afterwards.
+    pub(crate) fn text(&self, columns: usize, said: &Said) -> String {
         let limit = if self.is_abridged { MAX_PROMPT_ROWS } else { usize::MAX };
         let hidden = self.items.len().saturating_sub(limit);
-        let more = (hidden > 0).then(|| format!("{} {hidden} more: `plan` lists all", text::ELLIPSIS));
-        let lines = more
-            .into_iter()
-            .chain([String::new()])
-            .chain(self.notes(columns))
-            .chain(self.revert_lines())
-            .chain(self.totals());
-        let lines = lines.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n");
-        format!(
-            "{}{}",
-            table(&self.items[..self.items.len() - hidden].iter().collect::<Vec<_>>(), columns),
-            lines.collect::<String>()
-        )
+        let table = table(&self.items[..self.items.len() - hidden].iter().collect::<Vec<_>>(), columns);
+        let more = (hidden > 0).then(|| format!("{} {hidden} more: `plan` lists all\n", text::ELLIPSIS));
+
+        let notes = self.notes(columns);
+        said.say(notes.clone(), columns);
+        let notes = notes.iter().map(|note| note.wrap(columns)).collect::<String>();
+
+        let totals = self.revert_lines().into_iter().chain(self.totals());
+        let totals = totals.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n").collect::<String>();
+        format!("{table}{}\n{notes}{totals}", more.unwrap_or_default())
     }
 
     fn differs<T: PartialEq>(&self, field: impl Fn(&FleetMember) -> &T) -> bool {
         self.items.iter().any(|item| field(&item.member) != field(&self.items[0].member))
     }
 
-    fn notes(&self, columns: usize) -> Vec<String> {
-        let with_flags =
-            |member: &FleetMember, text: &Hint| self.flags.for_member(member.context.as_deref()).message(text);
-        let is_multi_context = self.differs(|member| &member.context);
-        let mut explained = self.items.iter().filter(|item| !item.outcome.reason.is_empty()).collect::<Vec<_>>();
-        explained.sort_by_key(|item| !is_refused(item));
-        let reasons = explained.into_iter().map(|FleetItem { member, outcome }| {
-            format!("{}: {}", member_name(member, is_multi_context), with_flags(member, &outcome_text(outcome)))
-        });
-        let planned = || self.items.iter().filter(|item| is_planned(item));
-        let gaps = planned().flat_map(|FleetItem { member, .. }| {
-            member.checks.not_checked.iter().map(move |gap| (member, gap.to_string()))
-        });
-        let warnings = planned().flat_map(|FleetItem { member, outcome }| {
-            let notes = member.notes.iter().filter(|note| **note != outcome.reason);
-            notes.map(move |note| (member, with_flags(member, note)))
-        });
-        let warnings = grouped_by_text(warnings).into_iter().map(|warning| format!("Warning: {warning}"));
-        let notices = planned()
-            .flat_map(|FleetItem { member, .. }| member.notices.iter().map(move |notice| (member, notice.clone())));
-        let caveats = Caveats {
-            gaps: planned().flat_map(|item| &item.member.checks.not_checked).collect(),
-            single_replicas: planned().filter(|item| item.member.is_single).count(),
-            workloads: self.items.len(),
-            ..Caveats::default()
-        };
+    fn notes(&self, columns: usize) -> Vec<Diagnostic> {
+        let planned = || self.items.iter().filter(|item| is_planned(item)).map(|item| &item.member);
         let caveats = if self.is_wide {
-            [grouped_by_text(notices), Vec::from_iter(caveats.single_replica_line()), grouped_by_text(gaps)].concat()
+            let notices =
+                planned().flat_map(|member| member.notices.iter().map(move |notice| (member, notice.clone())));
+            let gaps =
+                planned().flat_map(|member| member.checks.not_checked.iter().map(move |gap| (member, gap.to_string())));
+            about_members(notices.chain(gaps).map(|(member, text)| (member, Diagnostic::info(text))))
         } else {
             // The source of the metrics is no caveat, and is the same for all.
-            let source = planned().flat_map(|item| source_notices(&item.member));
-            source.collect::<BTreeSet<_>>().into_iter().chain(caveats.brief(columns)).collect()
+            let sources = planned().flat_map(source_notices).collect::<BTreeSet<_>>();
+            let gaps = planned().flat_map(|member| &member.checks.not_checked).collect();
+            let gaps = Caveats { gaps, is_forecast: true, ..Caveats::default() }.brief(columns);
+            sources.into_iter().chain(gaps).map(Diagnostic::info).collect()
         };
-        let shortages = planned().flat_map(|item| &item.member.shared_shortages).collect::<BTreeSet<_>>();
-        let shortages = shortages.into_iter().map(|shortage| format!("Warning: {shortage}"));
-        [reasons.collect(), caveats, warnings.collect(), shortages.collect()].into_iter().flat_map(abridged).collect()
+
+        let lists = [self.reasons(), caveats, single_replicas(planned()), planned_warnings(self.items, self.flags)];
+        lists.into_iter().flat_map(abridged).collect()
+    }
+
+    /// The refusals come first.
+    fn reasons(&self) -> Vec<Diagnostic> {
+        // Before a rollout, the error that follows the table has this one's reason.
+        let stopping = self.items.iter().position(|item| self.is_abridged && item.member.start == Start::StopsAll);
+        let others = self.items.iter().enumerate().filter(|(index, _)| Some(*index) != stopping).map(|(_, item)| item);
+        let mut explained = others.filter(|item| !item.outcome.reason.is_empty()).collect::<Vec<_>>();
+        explained.sort_by_key(|item| !is_refused(item));
+
+        let is_multi_context = self.differs(|member| &member.context);
+        let reasons = explained.into_iter().map(|FleetItem { member, outcome }| {
+            let reason = self.flags.for_member(member.context.as_deref()).line(outcome_text(outcome));
+            Diagnostic::info(reason).about([member_name(member, is_multi_context)])
+        });
+        grouped(reasons)
     }
 
     /// A revert also takes back increases, which are then decreases.
@@ -157,11 +153,27 @@ fn source_notices(member: &FleetMember) -> impl Iterator<Item = String> {
     notices.filter(|(index, _)| Some(*index) != member.evaluator_notice).map(|(_, notice)| notice.clone())
 }
 
-fn abridged(mut lines: Vec<String>) -> Vec<String> {
-    let more = lines.len().saturating_sub(MAX_NOTES);
-    lines.truncate(MAX_NOTES);
-    lines.extend((more > 0).then(|| format!("and {more} more: `plan -o wide` shows each workload in full")));
-    lines
+/// What the prompt of each planned workload would warn of, and what they lack together.
+pub(crate) fn planned_warnings(items: &[FleetItem], flags: &ConnectionFlags) -> Vec<Diagnostic> {
+    let planned = || items.iter().filter(|item| is_planned(item));
+    let own = planned().flat_map(|FleetItem { member, outcome }| {
+        let flags = flags.for_member(member.context.as_deref());
+        let warnings = member.notes.iter().filter(|note| **note != outcome.reason);
+        let warnings = warnings.map(|warning| Diagnostic::warning(flags.line(warning))).collect::<Vec<_>>();
+        let remarks = member.remarks.iter().map(|remark| Diagnostic::note(*remark));
+        warnings.into_iter().chain(remarks).map(move |diagnostic| (member, diagnostic))
+    });
+
+    let shortages = planned().flat_map(|item| &item.member.shared_shortages).collect::<BTreeSet<_>>();
+    about_members(own).into_iter().chain(shortages.into_iter().cloned().map(Diagnostic::warning)).collect()
+}
+
+fn abridged(mut notes: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let more = notes.len().saturating_sub(MAX_NOTES);
+    notes.truncate(MAX_NOTES);
+    let more = (more > 0).then(|| format!("and {more} more: `plan -o wide` shows each workload in full"));
+    notes.extend(more.map(Diagnostic::info));
+    notes
 }
 
 #[cfg(test)]
@@ -190,7 +202,7 @@ mod tests {
     fn render(items: &[FleetItem]) -> String {
         let flags = ConnectionFlags::default();
         PlanTable { items, min_duration: Duration::from_mins(12), is_abridged: true, is_wide: false, flags: &flags }
-            .text(80)
+            .text(80, &Said::default())
     }
 
     #[test]
@@ -203,7 +215,7 @@ mod tests {
                                 memory limit 512Mi→256Mi
 
         deployment/web-2 in shop: refused: denied
-        not checked: startup (no room; see --verify-startup=replace)
+        will not be checked: startup (no room; see --verify-startup=replace)
         ⚠ 2 workloads checked, 1 refused, 1 to change (2 pods), requests -2500m CPU
           The rollout takes at least 12m.
         ");

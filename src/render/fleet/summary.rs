@@ -14,7 +14,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, Verb, command};
 use crate::core::model::workload::spans_namespaces;
-use crate::core::preflight::startup::StartupWarning;
+use crate::core::preflight::startup::{NOT_TESTED, StartupWarning};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::run::outcome::StopReason;
@@ -25,11 +25,12 @@ use crate::render::Reporter;
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::decreases;
-use crate::render::rollout::caveats::Caveats;
-use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
+use crate::render::rollout::caveats::{Caveats, ONE_REPLICA};
+use crate::render::rollout::checks::{self, about_members, single_replicas};
 use crate::render::rollout::state_style;
+use crate::render::term::diagnostic::{Diagnostic, Said};
 use crate::render::term::sink::Sink;
-use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::style::{Line, TextStyle, wrap_lines};
 use crate::render::term::text;
 
 /// Maximum reasons listed individually.
@@ -43,11 +44,17 @@ pub(crate) struct Summary {
     colored: bool,
     flags: ConnectionFlags,
     is_wide: bool,
+    said: Said,
 }
 
 impl Summary {
     pub(crate) fn new(sink: Sink, terminal_width: usize, colored: bool, flags: ConnectionFlags) -> Self {
-        Self { sink, terminal_width, colored, flags, is_wide: false }
+        Self { sink, terminal_width, colored, flags, is_wide: false, said: Said::default() }
+    }
+
+    /// Leaves out the notes that the plan has had.
+    pub(crate) fn after(self, said: Said) -> Self {
+        Self { said, ..self }
     }
 
     /// With `-o wide`, each check and caveat is listed with its workloads.
@@ -64,34 +71,38 @@ impl Summary {
                 is_wide: self.is_wide,
                 flags: &self.flags,
             };
-            return plan.text(self.terminal_width);
+            return plan.text(self.terminal_width, &self.said);
         }
         let mut items = totals.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (!item.outcome.is_success(), item.member.context.as_deref()));
         let is_multi_context = items.iter().any(|item| item.member.context != items[0].member.context);
         let mut text = table(&items, self.terminal_width) + "\n";
-        for line in self.reasons(totals, is_multi_context) {
-            let _ = writeln!(text, "{}", text::wrap_hanging(&line, self.terminal_width));
-        }
+        text += &wrap_lines(self.reasons(totals, is_multi_context), self.terminal_width, false);
+
         items.retain(|item| keeps_values(&item.outcome) && !item.member.restores && item.outcome.checks.is_some());
         let is_untested = |item: &&&FleetItem| item.member.startup_warning == Some(StartupWarning::NotTested);
-        let untested = fleet_warnings(items.iter().filter(is_untested).map(|item| &item.member));
+        let untested = items.iter().filter(is_untested).map(|item| (&item.member, Diagnostic::info(NOT_TESTED)));
+        let untested = about_members(untested);
         let scopes = || items.iter().filter_map(|item| Some(&item.outcome.checks.as_deref()?.1));
         let caveats = Caveats {
             gaps: scopes().flat_map(|scope| &scope.not_checked).collect(),
             remarks: scopes().flat_map(|scope| &scope.remarks).collect(),
             unrequested: Vec::from_iter((!untested.is_empty()).then_some("startup with a lower limit")),
-            single_replicas: items.iter().filter(|item| item.member.is_single).count(),
-            workloads: totals.items.len(),
+            ..Caveats::default()
         };
-        let lines = if self.is_wide {
-            [check_lines(&items), Vec::from_iter(caveats.single_replica_line()), untested].concat()
+
+        let mut notes =
+            unmeasured_lines(&totals.items, is_multi_context).into_iter().map(Diagnostic::info).collect::<Vec<_>>();
+        if self.is_wide {
+            notes.extend(check_lines(&items).into_iter().chain(untested));
         } else {
-            caveats.brief(self.terminal_width)
-        };
-        for line in unmeasured_lines(&totals.items, is_multi_context).into_iter().chain(lines) {
-            let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
+            notes.extend(caveats.brief(self.terminal_width).into_iter().map(Diagnostic::info));
         }
+        if !self.said.includes(ONE_REPLICA) {
+            notes.extend(single_replicas(items.iter().map(|item| &item.member)));
+        }
+        text.extend(notes.iter().map(|note| note.wrap(self.terminal_width)));
+
         text + &self.totals_line(totals)
             + "\n"
             + if totals.again.lacks_changes { LEFT_OUT } else { "" }
@@ -110,22 +121,21 @@ impl Summary {
         for FleetItem { member, outcome } in &totals.items {
             let flags = self.flags.for_member(member.context.as_deref());
             let prefix = format!("{}: ", member_name(member, false));
-            for field in decreases::fields(&outcome.other_decreases, &prefix, &flags) {
-                let _ = writeln!(
-                    text,
-                    "{}",
-                    text::wrap_hanging(&format!("{:<7}  {}", field.label, field.text), self.terminal_width)
-                );
-            }
+            let fields = decreases::fields(&outcome.other_decreases, &prefix, &flags).into_iter();
+            let lines = fields.map(|field| Line::from(format!("{:<7}  ", field.label)).then(field.text));
+            text += &wrap_lines(lines, self.terminal_width, false);
         }
         text
     }
 
     /// Each distinct reason once, with its workloads.
-    fn reasons(&self, totals: &FleetTotals, is_multi_context: bool) -> Vec<String> {
-        let mut groups = Vec::<(String, Vec<String>)>::new();
+    fn reasons(&self, totals: &FleetTotals, is_multi_context: bool) -> Vec<Line> {
+        let mut groups = Vec::<(Line, Vec<String>)>::new();
         for FleetItem { member, outcome } in totals.items.iter().filter(|item| !item.outcome.reason.is_empty()) {
-            let reason = self.flags.for_member(member.context.as_deref()).message(outcome_text(outcome));
+            // Such a reason already says that there is nothing to do.
+            let reason =
+                if outcome.outcome == Outcome::NothingToDo { outcome.reason.clone() } else { outcome_text(outcome) };
+            let reason = self.flags.for_member(member.context.as_deref()).line(reason);
             let name = member_name(member, is_multi_context);
             match groups.iter_mut().find(|(known, _)| *known == reason) {
                 Some((_, names)) => names.push(name),
@@ -133,8 +143,9 @@ impl Summary {
             }
         }
         let more = groups.len().saturating_sub(MAX_REASONS);
-        let more = (more > 0).then(|| format!("and {more} more: see -o json or `history` for all reasons"));
-        let lines = groups.iter().map(|(reason, names)| format!("{}: {reason}", name_list(names, MAX_REASONS)));
+        let more = (more > 0).then(|| format!("and {more} more: see -o json or `history` for all reasons").into());
+        let lines =
+            groups.into_iter().map(|(reason, names)| Line::from(name_list(names, MAX_REASONS) + ": ").then(reason));
         lines.take(MAX_REASONS).chain(more).collect()
     }
 
@@ -146,16 +157,13 @@ impl Summary {
             Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
-        let mut message = if totals
-            .items
-            .iter()
-            .all(|item| matches!(item.outcome.outcome, Outcome::Unchanged | Outcome::NothingToDo))
-        {
-            format!("{workloads} unchanged")
-        } else if succeeded == totals.items.len() {
-            format!("{workloads} done")
-        } else {
-            format!("{succeeded} of {workloads} done")
+        let is_idle = |item: &&FleetItem| matches!(item.outcome.outcome, Outcome::Unchanged | Outcome::NothingToDo);
+        let idle = totals.items.iter().filter(is_idle).count();
+        let mut message = match idle {
+            _ if idle == totals.items.len() => format!("{workloads} unchanged"),
+            0 if succeeded == totals.items.len() => format!("{workloads} done"),
+            0 => format!("{succeeded} of {workloads} done"),
+            _ => format!("{} of {workloads} done, {idle} unchanged", succeeded.saturating_sub(idle)),
         };
         let mut counts_by_outcome = Vec::<(&str, usize)>::new();
         for item in totals.items.iter().filter(|item| !item.outcome.is_success()) {
@@ -168,13 +176,16 @@ impl Summary {
             let _ = write!(message, ", {count} {outcome}");
         }
         message += &requests_delta_text(totals.requests_delta);
-        Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {message}")).render(usize::MAX, self.colored)
+        Line::new()
+            .with(style, symbol)
+            .with(TextStyle::Strong, format!(" {message}"))
+            .wrap(self.terminal_width, self.colored)
     }
 }
 
 /// The results of the metrics and startup checks, with the workloads that share them. A check that was neither made nor
 /// impossible is omitted.
-fn check_lines(items: &[&FleetItem]) -> Vec<String> {
+fn check_lines(items: &[&FleetItem]) -> Vec<Diagnostic> {
     let unrequested = checks::lines(Checks::default(), &CheckScope::default());
     let checked = || items.iter().filter_map(|item| Some((&item.member, item.outcome.checks.as_deref()?)));
     let results = checked().flat_map(|(member, (results, scope))| {
@@ -188,11 +199,14 @@ fn check_lines(items: &[&FleetItem]) -> Vec<String> {
         let gaps = scope.not_checked.iter().filter(|gap| !gap.subject.is_empty()).map(ToString::to_string);
         gaps.chain(scope.other_remarks().map(ToString::to_string)).map(move |text| (member, text))
     });
-    let mut grouped = grouped_by_text(results.filter(|(_, line)| !unrequested.contains(line)));
-    grouped.extend(grouped_by_text(limits));
+    let as_info = |(member, line): (_, String)| (member, Diagnostic::info(line));
+    let mut grouped = about_members(results.filter(|(_, line)| !unrequested.contains(line)).map(as_info));
+    grouped.extend(about_members(limits.map(as_info)));
     let more = grouped.len().saturating_sub(MAX_REASONS);
     grouped.truncate(MAX_REASONS);
-    grouped.extend((more > 0).then(|| format!("and {more} more: see -o json or `status` for all checks")));
+    grouped.extend(
+        (more > 0).then(|| Diagnostic::info(format!("and {more} more: see -o json or `status` for all checks"))),
+    );
     grouped
 }
 
@@ -335,7 +349,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
         add("to see why", &with_flags(history_of_run(item), item));
     }
     if first_with(needs_rerun).is_some() {
-        let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
+        let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to continue" };
         add(label, &text::sanitize(&rerun(&totals.again)));
     }
     for line in follow_up_commands(totals, flags) {

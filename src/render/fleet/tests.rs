@@ -116,7 +116,8 @@ fn the_warnings_of_runs_outlast_the_board() {
         board.apply(Timestamp::UNIX_EPOCH, &event);
     }
 
-    assert_eq!(board.persistent_lines(), ["Warning: deployment/web-3, deployment/web-4: its heap has grown\r\n"]);
+    let warnings = board.lasting_warnings().iter().map(|warning| warning.wrap(80)).collect::<String>();
+    assert_eq!(warnings, "Warning: deployment/web-3, deployment/web-4: its heap has grown\n");
 }
 
 #[test]

@@ -96,6 +96,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     let steps = plan.nonempty_steps().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     let steps = steps.collect::<Vec<_>>().join(", ");
     page.field("steps", if steps.is_empty() { "none" } else { &steps });
+    page.messages("", spec.policy.steps.first_step_note(plan.eligible().count()));
     page.messages("", preflight.pace_note());
     if spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);

@@ -1,7 +1,7 @@
 //! The next steps for a branch whose values are refused.
 
 use crate::core::model::recommendation::revision::SHORT_LENGTH;
-use crate::core::model::suggestion::{Hint, Suggestion, command, from_git, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, command, from_git, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::objection::Objection;
 use crate::render::deploy;
@@ -32,13 +32,13 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
         }
         Objection::ReplacedUpstream { upstream, .. } => {
             let remote_and_branch = upstream.splitn(2, '/').map(shell_quote).collect::<Vec<_>>().join(" ");
-            vec![hint![format!("to get its values: git pull --rebase {remote_and_branch}")]]
+            vec![hint!["to get its values: ", shell(format!("git pull --rebase {remote_and_branch}"))]]
         }
         Objection::EmptyUndo { deployed_branch, needs_new_branch: true, run, .. } => {
             let start = shell_quote(deployed_branch);
             let switch = format!("git switch --no-track -c undo-{}-{run} {start}", workload.name);
             let commands = Shell::NATIVE.chain("git fetch --all", &switch);
-            vec![hint![format!("start a new branch: {commands}")], hint!["then commit the undo: ", commit]]
+            vec![hint!["start a new branch: ", shell(commands)], hint!["then commit the undo: ", commit]]
         }
         Objection::EmptyUndo { needs_new_branch: false, .. } => vec![hint!["to commit the undo: ", commit]],
         Objection::NoPods(_) => {
@@ -49,7 +49,7 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             vec![hint!["to validate them: ", rollout.reading_git().with_flags(" --verify --keep-going")]]
         }
         Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out_values(workload)],
-        Objection::UnknownRevision(_) => vec!["if it is one of this repository: git fetch --tags".into()],
+        Objection::UnknownRevision(_) => vec![hint!["if it is one of this repository: ", shell("git fetch --tags")]],
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
         Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],
         Objection::Unmeasured(_) => vec![

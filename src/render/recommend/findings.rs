@@ -21,18 +21,18 @@ const NAMES_PER_LINE: usize = 10;
 
 /// The workloads that have each message.
 #[derive(Default)]
-struct Messages(BTreeMap<String, Vec<String>>);
+struct Messages(BTreeMap<Hint, Vec<String>>);
 
 impl Messages {
-    fn add(&mut self, workload: &str, message: String) {
-        self.0.entry(message).or_default().push(workload.to_owned());
+    fn add(&mut self, workload: &str, message: impl Into<Hint>) {
+        self.0.entry(message.into()).or_default().push(workload.to_owned());
     }
 
     fn workload_count(&self) -> usize {
         self.0.values().flatten().collect::<BTreeSet<_>>().len()
     }
 
-    fn lines(&self, view: &RecommendView, has_details: bool) -> Vec<String> {
+    fn lines(&self, view: &RecommendView, has_details: bool) -> Vec<Hint> {
         let mut lines = Vec::new();
         for (message, names) in &self.0 {
             if has_details || names.len() <= NAMES_PER_LINE {
@@ -45,16 +45,14 @@ impl Messages {
     }
 }
 
-pub(super) fn line(view: &RecommendView, names: &str, message: &str) -> String {
-    if view.workloads.len() == 1 { message.to_owned() } else { format!("{names}: {message}") }
+pub(super) fn line(view: &RecommendView, names: &str, message: impl Into<Hint>) -> Hint {
+    if view.workloads.len() == 1 { message.into() } else { hint![names, ": ", message.into()] }
 }
 
 pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     let each = |messages: fn(&WorkloadRecommendation) -> Vec<Hint>| {
         view.workloads.iter().flat_map(move |workload| {
-            messages(workload)
-                .into_iter()
-                .map(|message| line(view, &view.workload_name(workload), &view.flags.message(message)))
+            messages(workload).into_iter().map(|message| line(view, &view.workload_name(workload), message))
         })
     };
     let manual = view.workloads.iter().filter(|workload| !manual_steps(workload).is_empty()).count();
@@ -94,21 +92,21 @@ fn add_new_pods(view: &RecommendView, has_details: bool, page: &mut Page) {
             if let Some(message) = new_pods(workload)
                 && workload.without_canary().is_some_and(NewPods::replaces_pods) == replaces_pods
             {
-                messages.add(&view.workload_name(workload), view.flags.message(message));
+                messages.add(&view.workload_name(workload), message);
             }
         }
         page.messages(marker, messages.lines(view, has_details));
     }
 }
 
-fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
+fn notes(view: &RecommendView, has_details: bool) -> Vec<Hint> {
     let mut by_kind = BTreeMap::<NoteKind, Messages>::new();
     for workload in &view.workloads {
         for note in view.notes(workload) {
-            by_kind.entry(note.kind).or_default().add(&view.workload_name(workload), view.flags.message(note.text));
+            by_kind.entry(note.kind).or_default().add(&view.workload_name(workload), note.text);
         }
     }
-    let mut lines = view.notes.clone();
+    let mut lines = view.notes.iter().map(Hint::from).collect::<Vec<_>>();
     let mut has_folded = false;
     for (kind, messages) in by_kind {
         let count = messages.workload_count();
@@ -116,15 +114,15 @@ fn notes(view: &RecommendView, has_details: bool) -> Vec<String> {
             && count > 1
             && !has_details
         {
-            let shared = messages.0.keys().next().map_or(summary, String::as_str);
-            lines.push(format!("{count} workloads: {}", if messages.0.len() == 1 { shared } else { summary }));
+            let shared = messages.0.keys().next().filter(|_| messages.0.len() == 1);
+            lines.push(hint![format!("{count} workloads: "), shared.map_or_else(|| summary.into(), Hint::from)]);
             has_folded = true;
         } else {
             lines.extend(messages.lines(view, has_details));
         }
     }
     if has_folded {
-        lines.push("-o wide has the names and details".to_owned());
+        lines.push("-o wide has the names and details".into());
     }
     lines
 }
@@ -153,13 +151,14 @@ const fn summary(kind: NoteKind) -> Option<&'static str> {
 }
 
 /// Largest first.
-fn replacements(view: &RecommendView) -> Vec<String> {
+fn replacements(view: &RecommendView) -> Vec<Hint> {
     let all = view.workloads.iter().flat_map(|of| of.alternatives.hpa_targets.iter().map(move |one| (of, one)));
     let mut all = all.collect::<Vec<_>>();
     all.sort_by_key(|(_, replacement)| Reverse(replacement.frees.weight()));
-    let lines =
-        |(workload, one)| [line(view, &view.workload_name(workload), &replacement_text(one)), replacement_fields(one)];
-    all.into_iter().flat_map(lines).chain(chart_caveat(view)).collect()
+    let lines = |(workload, one)| {
+        [line(view, &view.workload_name(workload), replacement_text(one)), replacement_fields(one).into()]
+    };
+    all.into_iter().flat_map(lines).chain(chart_caveat(view).map(Hint::from)).collect()
 }
 
 /// `None` if no HPA target is suggested.

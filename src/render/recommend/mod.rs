@@ -33,7 +33,7 @@ use super::usage::charts;
 use crate::core::analysis::usage::{UsageHistory, is_fully_covered, short_duration};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::new_pods::NewPods;
-use crate::core::model::suggestion::{Hint, Suggestion, hint, new_branch};
+use crate::core::model::suggestion::{Hint, Suggestion, hint, new_branch, shell};
 use crate::core::recommend::{
     Capacity, ContainerRecommendation, Inclusion, NodeFill, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
 };
@@ -216,7 +216,7 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
         steps.push(new_branch(view.until).into());
         steps.push(hint![
             again.clone().with_flags(" --all-values -o yaml"),
-            " | ",
+            shell(" | "),
             Suggestion::kapr("commit").with_flags(" -f - --yes")
         ]);
     }
@@ -229,7 +229,7 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
             ""
         };
         steps.push(format!("{scope}save the values, and roll them out{flags}:").into());
-        steps.push(hint![again.with_flags(" -o yaml"), " > recommended.yaml"]);
+        steps.push(hint![again.with_flags(" -o yaml"), shell(" > recommended.yaml")]);
         steps.push(
             Suggestion::kapr("rollout")
                 .with_flags(" -f recommended.yaml --verify")

@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use super::findings::{MAX_NAMES, line};
 use super::rules::amounts;
 use super::{RecommendView, reasons};
+use crate::core::model::suggestion::Hint;
 use crate::core::recommend::{Capacity, SidecarRecommendation};
 use crate::render::pull_request::{Section, code, prose};
 use crate::render::term::page::Page;
@@ -36,9 +37,9 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     let mut lines = Vec::new();
     for (workload, sidecar) in changed {
         lines.push(line(view, &view.workload_name(workload), &lead(sidecar)));
-        lines.extend(annotation_lines(sidecar));
+        lines.extend(annotation_lines(sidecar).into_iter().map(Hint::from));
         if view.workloads.len() == 1 {
-            lines.extend(reasons(&sidecar.container, |_| "").map(|(_, reason)| reason));
+            lines.extend(reasons(&sidecar.container, |_| "").map(|(_, reason)| reason.into()));
         }
     }
     page.messages("sidecars", lines);

@@ -10,6 +10,7 @@ use crate::render::term::text;
 /// The most lines that caveats take on a terminal.
 const MAX_LINES: usize = 3;
 
+pub(crate) const ONE_REPLICA: &str = "one replica: no canary, and no other pod to compare with";
 const NO_METRICS: &str = "no metrics";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +36,8 @@ pub(crate) struct Caveats<'a> {
     /// How many of the workloads have one replica.
     pub single_replicas: usize,
     pub workloads: usize,
+    /// The run is still to come.
+    pub is_forecast: bool,
 }
 
 /// The reason in a few words; empty if it has no short form.
@@ -81,16 +84,16 @@ impl<'a> Caveats<'a> {
             unrequested: metrics.into_iter().chain(startup).collect(),
             single_replicas: runs.iter().filter(|(.., is_single)| *is_single).count(),
             workloads: runs.len(),
+            is_forecast: false,
         }
     }
 
     pub(crate) fn single_replica_line(&self) -> Option<String> {
-        let subject = match (self.single_replicas, self.workloads) {
-            (0, _) => return None,
-            (_, 1) => "one replica".to_owned(),
-            (count, _) => format!("one replica in {}", text::plural(count, "workload")),
-        };
-        Some(format!("{subject}: no canary, and no other pod to compare with"))
+        match (self.single_replicas, self.workloads) {
+            (0, _) => None,
+            (_, 1) => Some(ONE_REPLICA.to_owned()),
+            (count, _) => Some(format!("{}: {ONE_REPLICA}", text::plural(count, "workload"))),
+        }
     }
 
     /// The subjects that were not checked, grouped by their cause.
@@ -121,6 +124,7 @@ impl<'a> Caveats<'a> {
         let mut remarks = remarks.map(ToString::to_string).collect::<Vec<_>>();
         remarks.sort_unstable();
         remarks.dedup();
+        let label = if self.is_forecast { "will not be checked" } else { "not checked" };
         let with = |has_causes: bool| {
             let group = |(cause, subjects): (&str, Vec<&str>)| match subjects.split_last() {
                 Some((last, first @ [_, ..])) if has_causes && !cause.is_empty() => {
@@ -130,7 +134,7 @@ impl<'a> Caveats<'a> {
                 _ => subjects.join(", "),
             };
             let groups = self.not_checked().into_iter().map(group).collect::<Vec<_>>();
-            let not_checked = (!groups.is_empty()).then(|| format!("not checked: {}", groups.join(", ")));
+            let not_checked = (!groups.is_empty()).then(|| format!("{label}: {}", groups.join(", ")));
             let lines = self.single_replica_line().into_iter().chain(not_checked).chain(remarks.iter().cloned());
             lines.map(|line| text::sanitize(&line).into_owned()).collect::<Vec<_>>()
         };

@@ -1,14 +1,13 @@
 //! The results of a run's checks and the startup warnings, as text that all output formats share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::caveats::{Caveats, Detail};
+use super::caveats::{Caveats, Detail, ONE_REPLICA};
 use super::wording;
 use crate::core::analysis::caveat::OptionalCheck;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::PreflightReport;
-use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
 use crate::core::record::run::outcome::{Conclusion, StopReason};
@@ -16,11 +15,9 @@ use crate::core::record::standing::lowered;
 use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::fleet::FleetMember;
 use crate::core::rollout::run_result::RunResult;
+use crate::render::term::diagnostic::{Diagnostic, Severity, most_common_first};
 use crate::render::term::text;
 use crate::render::term::text::join_with_and;
-
-/// The maximum number of workloads named in a warning.
-const MAX_NAMES: usize = 3;
 
 /// `readiness: passed`, one line per check.
 pub(crate) fn lines(checks: Checks, scope: &CheckScope) -> [String; 4] {
@@ -67,6 +64,11 @@ pub(crate) fn of_result(result: &RunResult, is_single: bool, detail: Detail) -> 
     if has_judged && (result.conclusion.is_validated() || is_approval) {
         return of_run(result.checks, &result.check_scope, is_single, detail);
     }
+    not_passed(result)
+}
+
+/// The checks that have failed or were inconclusive.
+pub(crate) fn not_passed(result: &RunResult) -> Vec<String> {
     let all = results(result.checks).into_iter().zip(lines(result.checks, &CheckScope::default()));
     all.filter(|(result, _)| matches!(result, CheckResult::Failed | CheckResult::Inconclusive))
         .map(|(_, line)| line)
@@ -94,11 +96,21 @@ const fn results(checks: Checks) -> [CheckResult; 4] {
     [checks.resize_applied, checks.readiness, checks.metrics, checks.startup]
 }
 
+fn is_single(report: &PreflightReport) -> bool {
+    report.plan.eligible().count() == 1 && report.plan.to_resize_count() == 1
+}
+
+/// [`of_plan`] for stderr.
+pub(crate) fn notes_of_plan(report: &PreflightReport, detail: Detail) -> Vec<Diagnostic> {
+    let severity = |line: &String| if line == ONE_REPLICA { Severity::Note } else { Severity::Info };
+    of_plan(report, detail).into_iter().map(|line| Diagnostic::new(severity(&line), line)).collect()
+}
+
 /// What the run of a plan would not check.
 pub(crate) fn of_plan(report: &PreflightReport, detail: Detail) -> Vec<String> {
-    let single_replicas = (report.plan.eligible().count() == 1 && report.plan.to_resize_count() == 1).into();
-    let caveats =
-        Caveats { gaps: report.not_checked.iter().collect(), single_replicas, workloads: 1, ..Caveats::default() };
+    let gaps = report.not_checked.iter().collect();
+    let single_replicas = is_single(report).into();
+    let caveats = Caveats { gaps, single_replicas, workloads: 1, is_forecast: true, ..Caveats::default() };
     match detail {
         Detail::Brief(columns) => caveats.brief(columns),
         Detail::Full => {
@@ -107,41 +119,31 @@ pub(crate) fn of_plan(report: &PreflightReport, detail: Detail) -> Vec<String> {
     }
 }
 
-/// The warning that startup was not tested, or that it failed and the manifest must be reverted.
+/// The warning that startup has failed, and that the manifest must be reverted.
 pub(crate) fn startup_warning(result: &RunResult) -> Option<String> {
     if result.revert_manifest_to.is_empty() {
-        return result.startup_untested.then(|| NOT_TESTED.to_owned());
+        return None;
     }
     let old = wording::values(&result.revert_manifest_to);
     Some(format!("the template still has the new values, so new pods may not start; revert the manifest to {old}"))
 }
 
-/// One line per distinct startup warning of a fleet, with the workloads that it applies to.
-pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
-    let warnings = members.filter_map(|member| Some((member, format!("{}.", member.startup_warning.as_ref()?))));
-    grouped_by_text(warnings)
-}
-
-/// `deployment/api, deployment/web: TEXT` for each distinct text, the most common first.
-pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, String)>) -> Vec<String> {
-    let mut groups = BTreeMap::<String, Vec<String>>::new();
+/// One for each distinct text, with the workloads that it applies to. The most common come first.
+pub(crate) fn about_members<'a>(notes: impl Iterator<Item = (&'a FleetMember, Diagnostic)>) -> Vec<Diagnostic> {
     let notes = notes.collect::<Vec<_>>();
     let has_namespaces = spans_namespaces(notes.iter().map(|(member, _)| &member.workload));
     let has_contexts = notes.windows(2).any(|pair| pair[0].0.context != pair[1].0.context);
-    for (member, note) in notes {
+
+    most_common_first(notes.into_iter().map(|(member, note)| {
         let label = member.workload.label(has_namespaces);
-        let name = match member.context.as_deref().filter(|_| has_contexts) {
-            Some(context) => format!("{label} (context {context})"),
-            None => label,
-        };
-        groups.entry(note).or_default().push(name);
-    }
-    let mut groups = groups.into_iter().collect::<Vec<_>>();
-    groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
-    groups
-        .into_iter()
-        .map(|(note, names)| format!("{}: {note}", text::list(names.iter().map(String::as_str), MAX_NAMES)))
-        .collect()
+        let context = member.context.as_deref().filter(|_| has_contexts);
+        note.about([context.map_or_else(|| label.clone(), |context| format!("{label} (context {context})"))])
+    }))
+}
+
+/// The note about the workloads with one replica.
+pub(crate) fn single_replicas<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<Diagnostic> {
+    about_members(members.filter(|member| member.is_single).map(|member| (member, Diagnostic::note(ONE_REPLICA))))
 }
 
 /// Each line has a prefix, and GitHub's older markers are broken up, so that a CI runner takes none for a command.
@@ -169,11 +171,11 @@ pub(crate) fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
 }
 
 /// For a run that could have had an analysis.
-pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<String> {
+pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<Diagnostic> {
     result.next.iter().find(|command| command.measures())?;
     let cuts = lowered(&result.target, result.pods.iter().map(|pod| &*pod.baseline));
     let harms = possible_harms(cuts.settings().map(|cut| cut.slot.key).collect());
-    (!cuts.is_empty()).then(|| format!("Warning: the pods were not checked for {harms}."))
+    (!cuts.is_empty()).then(|| Diagnostic::warning(format!("the pods were not checked for {harms}")))
 }
 
 #[cfg(test)]

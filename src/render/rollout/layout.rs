@@ -200,7 +200,13 @@ impl RunViewModel {
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
             let is_newest = i + 1 == self.notices.len();
             let max_lines = if is_newest && detail == DetailLevel::Full { 3 } else { 1 };
-            lines.extend(wrap_with_symbol(symbol, style, &format!("{}{times}", notice.message), width, max_lines));
+            lines.extend(wrap_with_symbol(
+                symbol,
+                style,
+                &format!("{}{times}", notice.message.to_plain()),
+                width,
+                max_lines,
+            ));
         }
         lines
     }

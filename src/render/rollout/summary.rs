@@ -1,6 +1,7 @@
 //! The final summary of a run: context, namespace, workload, run, pod counts, outcome and next commands.
 //!
-//! The summary goes to stdout. It is self-contained, because the progress output may have scrolled away.
+//! The summary goes to stdout. It is self-contained, because the progress output may have scrolled away. A run of a
+//! sequence gets only its headline.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,7 +9,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::caveats::Detail;
+use super::caveats::{Detail, ONE_REPLICA};
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::analysis::evaluators::promql;
@@ -25,8 +26,9 @@ use crate::render::analysis::measurement;
 use crate::render::command_label::command_label;
 use crate::render::connection_flags::{ConnectionFlags, WITHOUT_GIT};
 use crate::render::decreases;
+use crate::render::term::diagnostic::{Diagnostic, Said};
 use crate::render::term::sink::Sink;
-use crate::render::term::style::{Line, TextStyle};
+use crate::render::term::style::{Line, TextStyle, wrap_lines};
 use crate::render::term::text;
 
 /// A reporter that prints only on the result event.
@@ -35,10 +37,25 @@ pub(crate) struct Summary {
     colored: bool,
     flags: ConnectionFlags,
     detail: Detail,
+    place: Place,
     /// The start event and its time, for the data that the result lacks.
     started: Option<(Timestamp, Box<Started>)>,
     /// The last values of each evaluator in the current step.
     measured: BTreeMap<String, String>,
+}
+
+/// Where the summary is printed.
+pub(crate) struct Place {
+    pub columns: usize,
+    pub said: Said,
+    /// The result of the whole sequence follows, with the details.
+    pub is_in_sequence: bool,
+}
+
+impl Default for Place {
+    fn default() -> Self {
+        Self { columns: usize::MAX, said: Said::default(), is_in_sequence: false }
+    }
 }
 
 /// The usual limit of the pod list. The remaining pods are only counted.
@@ -51,20 +68,22 @@ const BRIEF_ROWS: usize = 8;
 
 impl Summary {
     pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags, detail: Detail) -> Self {
-        Self { sink, colored, flags, detail, started: None, measured: BTreeMap::new() }
+        Self { sink, colored, flags, detail, place: Place::default(), started: None, measured: BTreeMap::new() }
+    }
+
+    pub(crate) fn at(self, place: Place) -> Self {
+        Self { place, ..self }
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
         let lines = match self.detail {
+            Detail::Brief(_) if self.place.is_in_sequence => vec![self.outcome_line(result)],
             Detail::Brief(columns) if result.outcome.is_success() && result.conclusion.is_validated() => {
                 self.brief_lines(result, columns)
             }
             Detail::Brief(_) | Detail::Full => self.full_lines(at, result),
         };
-        lines.iter().fold(String::new(), |mut out, line| {
-            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
-            out
-        })
+        wrap_lines(lines, self.place.columns, self.colored)
     }
 
     /// A success has one next step, and the follow-up check. `status` has the others, and the run.
@@ -92,7 +111,7 @@ impl Summary {
 
     fn full_lines(&self, at: Timestamp, result: &RunResult) -> Vec<Line> {
         let mut lines = self.headline_and_notes(result);
-        lines.extend(checks::startup_warning(result).map(|warning| Self::note(&format!("Warning: {warning}."))));
+        lines.extend(checks::startup_warning(result).map(|warning| Self::note(&Diagnostic::warning(warning))));
         lines.push(Line::new());
 
         let is_in_headline = self.detail != Detail::Full
@@ -132,15 +151,13 @@ impl Summary {
             .chain(denial_note(result))
             .chain(skip_note(result))
             .chain(new_pods_note(result));
-        let notes = notes
-            .chain(checks::unchecked_harm_note(result))
-            .chain(wording::final_notes(result))
-            .map(|message| Self::note(&message));
-        std::iter::once(self.outcome_line(result)).chain(notes).collect()
+        let notes =
+            notes.map(Diagnostic::info).chain(checks::unchecked_harm_note(result)).chain(wording::final_notes(result));
+        std::iter::once(self.outcome_line(result)).chain(notes.map(|note| Self::note(&note))).collect()
     }
 
-    fn note(message: &str) -> Line {
-        Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message.to_owned())
+    fn note(note: &Diagnostic) -> Line {
+        Line::from("  ").then(note.line())
     }
 
     fn checks(&self, result: &RunResult) -> Vec<String> {
@@ -149,7 +166,8 @@ impl Summary {
             Detail::Brief(columns) => Detail::Brief(columns.saturating_sub(LABEL_WIDTH)),
             Detail::Full => Detail::Full,
         };
-        checks::of_result(result, is_single, detail)
+        let lines = checks::of_result(result, is_single, detail);
+        lines.into_iter().filter(|line| line != ONE_REPLICA || !self.place.said.includes(ONE_REPLICA)).collect()
     }
 
     fn workload_line(&self, result: &RunResult) -> Line {
@@ -162,10 +180,10 @@ impl Summary {
     fn command_lines<'a>(&self, commands: impl Iterator<Item = &'a Suggestion>) -> Vec<Line> {
         let mut lines = Vec::new();
         for command in commands {
-            lines.push(field(command_label(command), self.flags.show(command.clone())));
+            lines.push(field(command_label(command), self.flags.hint_line(command.clone())));
             let stand_in = self.flags.without_git(command);
             let placeholders = stand_in.as_ref().unwrap_or(command).placeholders();
-            lines.extend(stand_in.map(|stand_in| field(WITHOUT_GIT, self.flags.show(stand_in))));
+            lines.extend(stand_in.map(|stand_in| field(WITHOUT_GIT, self.flags.hint_line(stand_in))));
             lines.extend(placeholders.map(|note| field("", note.to_owned())));
         }
         lines
@@ -176,7 +194,8 @@ impl Summary {
         if let Some((_, started)) = &self.started {
             message.push_str(&wording::uncovered_suffix(result, &started.steps, started.eligible));
         }
-        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
+        let name = if self.place.is_in_sequence { format!("{}: ", result.workload) } else { String::new() };
+        Line::new().with(style, symbol).then(format!(" {}", text::sanitize(&name))).with(TextStyle::Strong, message)
     }
 
     fn run_summary(&self, at: Timestamp, result: &RunResult) -> String {
@@ -188,8 +207,8 @@ impl Summary {
     }
 }
 
-fn field(name: &'static str, value: String) -> Line {
-    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
+fn field(name: &'static str, value: impl Into<Line>) -> Line {
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).then(value)
 }
 
 /// Only the first line has the label.

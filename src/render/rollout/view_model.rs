@@ -17,6 +17,7 @@ use crate::core::rollout::event::{Event, PodEvent, ResumedStep, Started};
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::analysis::AnalysisRow;
+use crate::render::term::style::Line;
 use crate::render::term::text;
 
 /// The place of a run in a sequence.
@@ -130,7 +131,7 @@ impl Row {
 #[derive(Debug)]
 pub(crate) struct Notice {
     pub level: Level,
-    pub message: String,
+    pub message: Line,
     /// How often the same message was reported.
     pub times: usize,
 }
@@ -180,7 +181,7 @@ impl RunViewModel {
             }
             Event::RollbackStarted { cause, pods } => self.start_rollback(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
-            Event::Notice { level, message } => self.add_notice(*level, self.flags.message(message)),
+            Event::Notice { level, message } => self.add_notice(*level, self.flags.line(message)),
             Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
         self.shown.apply(event);
@@ -224,7 +225,7 @@ impl RunViewModel {
             changes: wording::changes_of(started, "→"),
         });
         for message in wording::ineligible_lines(&started.ineligible) {
-            self.add_notice(Level::Warning, message);
+            self.add_notice(Level::Warning, message.into());
         }
     }
 
@@ -338,7 +339,7 @@ impl RunViewModel {
         }
     }
 
-    fn add_notice(&mut self, level: Level, message: String) {
+    fn add_notice(&mut self, level: Level, message: Line) {
         if let Some(existing) = self.notices.iter_mut().find(|notice| notice.message == message) {
             existing.times += 1;
             return;
@@ -351,8 +352,8 @@ impl RunViewModel {
     }
 
     /// The warnings, which still apply after the run ends.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
-        self.notices.iter().filter(|notice| notice.level == Level::Warning).map(|notice| &*notice.message)
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &Line> {
+        self.notices.iter().filter(|notice| notice.level == Level::Warning).map(|notice| &notice.message)
     }
 
     /// The current or last started step.

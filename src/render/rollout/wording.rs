@@ -17,6 +17,7 @@ use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::run_result::{OldValues, RunResult};
 use crate::core::status::history::HistoryEntry;
+use crate::render::term::diagnostic::Diagnostic;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
@@ -298,8 +299,8 @@ pub(crate) fn final_check_headline(result: &RunResult) -> Option<String> {
     Some(text::sanitize(&message).into_owned())
 }
 
-/// What the final check found besides, and a hold that may remain, as sentences.
-pub(crate) fn final_notes(result: &RunResult) -> Vec<String> {
+/// What the final check found besides, and a hold that may remain.
+pub(crate) fn final_notes(result: &RunResult) -> Vec<Diagnostic> {
     let held = result
         .holds_workload
         .then(|| "the workload may still be held, until the run is resumed or rolled back".to_owned());
@@ -309,8 +310,8 @@ pub(crate) fn final_notes(result: &RunResult) -> Vec<String> {
         .into_iter()
         .chain(held)
         .chain(owner)
-        .map(|note| format!("Warning: {}.", text::sanitize(&note)))
-        .chain(result.check_time.iter().map(|note| format!("Note: {note}.")))
+        .map(Diagnostic::warning)
+        .chain(result.check_time.iter().map(|note| Diagnostic::note(note.to_string())))
         .collect()
 }
 

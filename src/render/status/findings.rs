@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::suggestion::hint;
 use crate::core::preflight::throttle_raise::REMOVAL_ADVICE;
 use crate::core::status::Status;
 use crate::core::status::remedy::Remedy;
 use crate::core::status::trouble::{Trouble, TroubleCause, TroubleKind};
-use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, WARNING};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::render::term::page::Page;
 use crate::render::term::text;
 
@@ -17,7 +18,7 @@ const MAX_FINDINGS: usize = 3;
 const MAX_NAMES: usize = 2;
 
 /// The worst first.
-pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
+pub(super) fn add(status: &Status, page: &mut Page) {
     let mut lines = status
         .troubles
         .iter()
@@ -35,10 +36,10 @@ pub(super) fn add(status: &Status, flags: &ConnectionFlags, page: &mut Page) {
     let Some(remedy) = status.fix().or(status.remedy.as_ref().filter(|remedy| !remedy.is_fix())) else { return };
     page.line(&text::sanitize(&remedy_heading(status, remedy)));
     for command in remedy.commands() {
-        page.line(&format!("  {}", text::sanitize(&flags.show(command.clone()))));
+        page.hint(hint!["  ", command.clone()]);
     }
     if remedy.raise().is_some_and(|raise| raise.is_repeated) {
-        page.line(&format!("Note: {REMOVAL_ADVICE}."));
+        page.diagnostic(&Diagnostic::note(format!("{REMOVAL_ADVICE}.")));
     }
 }
 

@@ -45,7 +45,7 @@ const MAX_DENIED_REVISIONS: usize = 5;
 pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
     let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
     let status = view.status;
-    findings::add(status, view.flags, &mut page);
+    findings::add(status, &mut page);
     page.gap();
 
     // The findings must stay on the screen.

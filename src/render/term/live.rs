@@ -10,6 +10,7 @@ use std::io;
 use anstream::adapter::strip_str;
 use jiff::{SignedDuration, Timestamp};
 
+use super::diagnostic::Diagnostic;
 use super::sink::Sink;
 use super::text;
 use crate::core::rollout::event::Event;
@@ -31,8 +32,8 @@ pub(crate) trait LiveView: Send {
     /// Whether the summary replaces the view after this event.
     fn ends_with(event: &Self::Event) -> bool;
 
-    /// Lines that remain on the terminal above the summary.
-    fn persistent_lines(&self) -> Vec<String> {
+    /// What remains on the terminal above the summary.
+    fn lasting_warnings(&self) -> Vec<Diagnostic> {
         Vec::new()
     }
 }
@@ -52,8 +53,8 @@ impl LiveView for RunViewModel {
         matches!(event, Event::Result(_))
     }
 
-    fn persistent_lines(&self) -> Vec<String> {
-        self.warnings().map(|warning| format!("Warning: {warning}\r\n")).collect()
+    fn lasting_warnings(&self) -> Vec<Diagnostic> {
+        self.warnings().cloned().map(Diagnostic::warning).collect()
     }
 }
 
@@ -160,8 +161,8 @@ impl<V: LiveView> Reporter<V::Event> for Live<V> {
             // The summary replaces the view.
             self.clear();
             let columns = (self.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
-            for line in self.view.persistent_lines() {
-                self.sink.write(&(text::wrap_hanging(line.trim_end(), columns).replace('\n', "\r\n") + "\r\n"));
+            for warning in self.view.lasting_warnings() {
+                self.sink.write(&warning.wrap(columns).replace('\n', "\r\n"));
             }
         } else {
             self.draw_if_due(at);

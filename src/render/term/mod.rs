@@ -1,5 +1,6 @@
 //! Terminal primitives: text, styles, tables, pages and the live view.
 
+pub(crate) mod diagnostic;
 pub(crate) mod live;
 pub(crate) mod mode;
 pub(crate) mod page;

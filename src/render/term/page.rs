@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::{Display, Write as _};
 
+use super::diagnostic::Diagnostic;
+use super::style::Line;
 use super::text;
 use crate::core::model::suggestion::Hint;
 use crate::render::connection_flags::ConnectionFlags;
@@ -33,12 +35,27 @@ impl Page {
 
     /// Hints or suggestions under one label. They need not be sanitized.
     pub(crate) fn hints(&mut self, name: &str, hints: impl IntoIterator<Item = impl Into<Hint>>) {
-        self.fields(name, &hints.into_iter().map(|hint| self.flags.show(hint)).collect::<Vec<_>>());
+        self.labeled(name, hints.into_iter().map(|hint| self.flags.hint_line(hint)).collect());
     }
 
     /// Messages of `core` under one label. They need not be sanitized.
     pub(crate) fn messages(&mut self, name: &str, messages: impl IntoIterator<Item = impl Into<Hint>>) {
-        self.fields(name, &self.flags.messages(messages));
+        self.labeled(name, messages.into_iter().map(|message| self.flags.line(message)).collect());
+    }
+
+    /// A hint on a line of its own.
+    pub(crate) fn hint(&mut self, hint: impl Into<Hint>) {
+        let _ = writeln!(self.text, "{}", self.flags.hint_line(hint).wrap(self.line_width, false));
+    }
+
+    pub(crate) fn diagnostic(&mut self, diagnostic: &Diagnostic) {
+        self.text.push_str(&diagnostic.wrap(self.line_width));
+    }
+
+    fn labeled(&mut self, name: &str, values: Vec<Line>) {
+        for (index, value) in values.into_iter().enumerate() {
+            self.add_field(if index == 0 { name } else { "" }, &value);
+        }
     }
 
     pub(crate) const fn line_width(&self) -> usize {
@@ -47,6 +64,10 @@ impl Page {
 
     /// `name       value`. An empty name continues the previous field.
     pub(crate) fn field(&mut self, name: &str, value: &str) {
+        self.add_field(name, &value.into());
+    }
+
+    fn add_field(&mut self, name: &str, value: &Line) {
         let width = self.line_width.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
         for (index, line) in wrap(value, width).iter().enumerate() {
             let label = text::pad(if index == 0 { name } else { "" }, LABEL_WIDTH);
@@ -58,13 +79,11 @@ impl Page {
 
     /// Several values under one label.
     pub(crate) fn fields(&mut self, name: &str, values: &[String]) {
-        for (index, value) in values.iter().enumerate() {
-            self.field(if index == 0 { name } else { "" }, value);
-        }
+        self.labeled(name, values.iter().cloned().map(Line::from).collect());
     }
 
     pub(crate) fn line(&mut self, line: &str) {
-        for line in wrap(line, self.line_width) {
+        for line in wrap(&line.into(), self.line_width) {
             let _ = writeln!(self.text, "{line}");
         }
     }
@@ -89,21 +108,25 @@ impl Page {
 }
 
 /// Word-wraps a value. A command is not broken, so that it can be pasted.
-fn wrap(value: &str, line_width: usize) -> Vec<String> {
-    if value.contains("kubectl ") || text::starts_command(value) {
-        return text::wrap_hanging(value, line_width).split('\n').take(MAX_LINES).map(str::to_owned).collect();
+pub(crate) fn wrap(value: &Line, line_width: usize) -> Vec<String> {
+    if value.has_command() {
+        return value.wrap(line_width, false).split('\n').take(MAX_LINES).map(str::to_owned).collect();
     }
-    text::wrap(value, line_width, MAX_LINES).into_iter().map(Cow::into_owned).collect()
+    text::wrap(&value.to_plain(), line_width, MAX_LINES).into_iter().map(Cow::into_owned).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::model::suggestion::{Suggestion, hint};
 
     #[test]
     fn a_command_is_not_broken() {
         let mut page = Page::new(40);
-        page.field("next", "to keep it: kubectl kapr adopt deployment/web -n shop");
+        page.hints(
+            "next",
+            [hint!["to keep it: ", Suggestion::kapr("adopt").operand("deployment/web").in_namespace("shop")]],
+        );
         assert_eq!(page.into_text(), "next       to keep it:\n           kubectl kapr adopt deployment/web -n shop\n");
     }
 

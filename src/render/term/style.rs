@@ -14,6 +14,8 @@ use super::text;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TextStyle {
     Plain,
+    /// To be pasted, so it is never broken.
+    Command,
     Strong,
     /// De-emphasized.
     Faint,
@@ -27,7 +29,7 @@ pub enum TextStyle {
 impl TextStyle {
     fn style(self) -> Style {
         match self {
-            Self::Plain => Style::new(),
+            Self::Plain | Self::Command => Style::new(),
             Self::Strong => Style::new().bold(),
             Self::Faint => Style::new().dimmed(),
             Self::Good => AnsiColor::Green.on_default(),
@@ -64,6 +66,52 @@ impl Line {
 
     pub(crate) fn append(&mut self, other: Self) {
         self.spans.extend(other.spans);
+    }
+
+    #[must_use]
+    pub(crate) fn then(mut self, other: impl Into<Self>) -> Self {
+        self.append(other.into());
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn sanitized(mut self) -> Self {
+        for (_, span) in &mut self.spans {
+            *span = text::sanitize(span).into_owned().into();
+        }
+        self
+    }
+
+    pub(crate) fn has_command(&self) -> bool {
+        self.spans.iter().any(|(style, _)| *style == TextStyle::Command)
+    }
+
+    /// Removes the command with which the line ends. Empty if there is none.
+    pub(crate) fn take_last_command(&mut self) -> String {
+        let last_prose = self.spans.iter().rposition(|(style, _)| *style != TextStyle::Command);
+        Self { spans: self.spans.split_off(last_prose.map_or(0, |index| index + 1)) }.to_plain()
+    }
+
+    pub(crate) fn to_plain(&self) -> String {
+        self.spans.iter().map(|(_, text)| text.as_ref()).collect()
+    }
+
+    /// Word-wraps the line as `text::wrap_hanging` does, and keeps each command whole.
+    pub(crate) fn wrap(&self, columns: usize, colored: bool) -> String {
+        self.wrap_indented(text::value_column(&self.to_plain()), columns, colored)
+    }
+
+    /// Like [`Self::wrap`], with further lines that start at the column `indent`.
+    pub(crate) fn wrap_indented(&self, indent: usize, columns: usize, colored: bool) -> String {
+        let mut out = String::new();
+        let mut commands = Vec::new();
+        for (text_style, span) in &self.spans {
+            let start = out.len();
+            let style = if colored { text_style.style() } else { Style::new() };
+            let _ = write!(out, "{style}{span}{style:#}");
+            commands.extend((*text_style == TextStyle::Command).then_some(start..out.len()));
+        }
+        text::wrap_around(out.trim_end(), &commands, indent, columns)
     }
 
     pub(crate) fn width(&self) -> usize {
@@ -105,6 +153,23 @@ impl Line {
     }
 }
 
+impl From<String> for Line {
+    fn from(prose: String) -> Self {
+        Self::new().with(TextStyle::Plain, prose)
+    }
+}
+
+impl From<&str> for Line {
+    fn from(prose: &str) -> Self {
+        prose.to_owned().into()
+    }
+}
+
+/// The lines as text for a terminal of `columns`.
+pub(crate) fn wrap_lines(lines: impl IntoIterator<Item = Line>, columns: usize, colored: bool) -> String {
+    lines.into_iter().map(|line| line.wrap(columns, colored) + "\n").collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -141,5 +206,15 @@ mod tests {
             }
             prop_assert!(text::width(&line.render(columns, false)) <= columns);
         }
+    }
+
+    #[test]
+    fn a_command_is_never_broken() {
+        let command = Line::new().with(TextStyle::Command, "any-tool get pods").with(TextStyle::Command, " > a file");
+        let line = Line::from("hint: run ").then(command.clone()).then(", and read that");
+        assert_eq!(line.wrap(20, false), "hint: run\nany-tool get pods > a file,\nand read that");
+
+        let field = Line::new().with(TextStyle::Faint, "  next  ").then(command);
+        assert_eq!(field.wrap(20, true), "\x1b[2m  next  \x1b[0many-tool get pods > a file");
     }
 }

@@ -6,6 +6,7 @@ use crate::core::base::name_list::name_list;
 use crate::render::term::shell::Shell;
 use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use jiff::{SignedDuration, Timestamp};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -122,12 +123,16 @@ pub(crate) fn wrap_paragraphs(text: &str, columns: usize) -> String {
 /// The maximum column at which the value of a `label  value` line starts.
 const MAX_VALUE_COLUMN: usize = 16;
 
-/// Word-wraps one line, which may be colored, with continuation lines indented to `value_column`. Commands and long
-/// words are never broken, since a terminal's own wrapping keeps them copyable.
+/// Word-wraps one line of prose, with continuation lines indented to `value_column`. Long words are never broken, since
+/// a terminal's own wrapping keeps them copyable. A line with a command is a `Line`.
 pub(crate) fn wrap_hanging(line: &str, columns: usize) -> String {
-    let indent = value_column(line);
+    wrap_around(line, &[], value_column(line), columns)
+}
+
+/// Word-wraps a line that may be colored. It is not broken within the byte ranges of its `commands`.
+pub(super) fn wrap_around(line: &str, commands: &[Range<usize>], indent: usize, columns: usize) -> String {
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
-    for word in words(line) {
+    for word in words(line, commands) {
         let word_width = visible_width(word);
         if used > indent && used + word_width > columns {
             let word = word.trim_start();
@@ -141,21 +146,10 @@ pub(crate) fn wrap_hanging(line: &str, columns: usize) -> String {
     out
 }
 
-/// Applies `wrap_hanging` to each line, except lines with a command, which must stay copyable.
-pub(crate) fn wrap_hanging_lines(text: &str, columns: usize) -> String {
-    let line = |line: &str| if line.contains("  kubectl ") { line.to_owned() } else { wrap_hanging(line, columns) };
-    text.split('\n').map(line).collect::<Vec<_>>().join("\n")
-}
-
 /// The column at which the value of a line starts: after a label that ends in two spaces, and after a symbol such as
 /// `✔` with its space. 0 if the line has neither.
-fn value_column(line: &str) -> usize {
-    const WARNING: &str = "Warning: ";
+pub(super) fn value_column(line: &str) -> usize {
     let plain = uncolored_parts(line).collect::<String>();
-    // A warning quotes text from the cluster. Indent it, so that it cannot pass for a new line of output.
-    if plain.starts_with(WARNING) {
-        return WARNING.len();
-    }
     let is_value_start =
         |end: &usize| plain.is_char_boundary(*end) && plain[..*end].ends_with("  ") && !plain[*end..].starts_with(' ');
     let label_end = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(is_value_start).unwrap_or(0);
@@ -164,19 +158,13 @@ fn value_column(line: &str) -> usize {
     if has_symbol { label_end + 2 } else { label_end }
 }
 
-/// Splits a line into words with their leading spaces. A span in backticks counts as one word, and so does a command,
-/// which extends to the end of the line.
-fn words(line: &str) -> Vec<&str> {
-    const RESET_COLOR: &str = "\x1b[0m";
+/// Splits a line into words with their leading spaces. A span in backticks counts as one word, and so does a command.
+fn words<'a>(line: &'a str, commands: &[Range<usize>]) -> Vec<&'a str> {
     let (mut words, mut from, mut is_quoted, mut last) = (Vec::new(), 0, false, ' ');
     for (at, c) in line.char_indices() {
-        let before = line[..at].strip_suffix(RESET_COLOR).unwrap_or(&line[..at]);
-        let can_start_command = before.is_empty() || before.ends_with(": ") || before.ends_with("  ");
-        if !is_quoted && can_start_command && starts_command(&line[at..]) {
-            break;
-        }
-        is_quoted ^= c == '`';
-        if c == ' ' && last != ' ' && !is_quoted {
+        let is_in_command = commands.iter().any(|command| command.contains(&at));
+        is_quoted ^= c == '`' && !is_in_command;
+        if c == ' ' && last != ' ' && !is_quoted && !is_in_command {
             words.push(&line[from..at]);
             from = at;
         }
@@ -293,14 +281,6 @@ pub(crate) fn shell_quote(word: &str) -> String {
     Shell::NATIVE.quote(word)
 }
 
-/// A sentence may start with "git" too.
-pub(crate) fn starts_command(text: &str) -> bool {
-    const GIT: [&str; 9] = ["-C", "branch", "fetch", "merge", "pull", "push", "remote", "revert", "switch"];
-    let is_git =
-        text.strip_prefix("git ").and_then(|rest| rest.split(' ').next()).is_some_and(|word| GIT.contains(&word));
-    is_git || ["kubectl ", "helm upgrade "].iter().any(|start| text.starts_with(start))
-}
-
 /// `a, b and c`.
 pub(crate) fn join_with_and(parts: &[String]) -> String {
     match parts {
@@ -344,14 +324,9 @@ mod tests {
         "error: the window is too short (--collection-lag)",
         "error: the window is\ntoo short\n(--collection-lag)"
     )]
-    #[case::a_command("hint: to follow it: kubectl kapr status -w", "hint: to follow it:\nkubectl kapr status -w")]
     #[case::in_backticks("then `kubectl kapr check` tells", "then\n`kubectl kapr check`\ntells")]
     #[case::a_field("  pods       one two three", "  pods       one two\n             three")]
     #[case::colors("\x1b[1mone two three four\x1b[0m five", "\x1b[1mone two three four\x1b[0m\nfive")]
-    #[case::a_colored_field(
-        "\x1b[2m  next       \x1b[0mkubectl get pods",
-        "\x1b[2m  next       \x1b[0mkubectl get pods"
-    )]
     #[case::a_long_word("  abcdefghijklmnopqrstuvwxyz", "  abcdefghijklmnopqrstuvwxyz")]
     fn lines_are_wrapped_between_words(#[case] line: &str, #[case] want: &str) {
         assert_eq!(wrap_hanging(line, 20), want);

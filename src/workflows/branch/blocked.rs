@@ -8,7 +8,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{Hint, hint};
+use crate::core::model::suggestion::{Hint, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::review::{Action, Droppable, Gate, overtaking};
@@ -80,7 +80,7 @@ fn require_open_branch(checkout: Checkout) -> CommandResult<()> {
                 .hint("switch to the branch of the pull request"))
         }
         Checkout::BehindUpstream | Checkout::Diverged => {
-            Err(CommandError::refused("the pushed branch has commits that HEAD lacks").hint("git pull --rebase"))
+            Err(CommandError::refused("the pushed branch has commits that HEAD lacks").hint(shell("git pull --rebase")))
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::MAX_NAMES;
 use crate::core::base::name_list::name_list;
-use crate::core::model::suggestion::{Hint, Suggestion, hint};
+use crate::core::model::suggestion::{Hint, Suggestion, hint, shell};
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
@@ -118,7 +118,7 @@ impl Problem {
 
     pub(super) fn behind_upstream() -> Self {
         let message = "the pushed branch has newer commits, which may change its owner again".to_owned();
-        Self { message, hint: "git pull --rebase".into() }
+        Self { message, hint: shell("git pull --rebase") }
     }
 
     pub(super) fn in_submodule(path: &str) -> Self {
@@ -128,7 +128,7 @@ impl Problem {
 
     pub(super) fn moved(branch: &RemoteBranch) -> Self {
         let message = format!("its source is only on {}, and a merge would change it", branch.name());
-        Self { message, hint: format!("git merge {}", shell_quote(&branch.name())).into() }
+        Self { message, hint: shell(format!("git merge {}", shell_quote(&branch.name()))) }
     }
 
     fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
@@ -136,7 +136,7 @@ impl Problem {
         let fetch = format!("git fetch {remote} {}", shell_quote(&format!("{name}:refs/remotes/{remote}/{name}")));
         match branch {
             Some(branch) => {
-                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: fetch.into() }
+                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: shell(fetch) }
             }
             None => Self {
                 message: format!("the clone does not know the default branch of remote {remote}"),
@@ -185,9 +185,9 @@ impl Deployed {
         pinned: Option<String>,
     ) -> CommandResult<Result<Self, Problem>> {
         let Some(base) = git.merge_base(&branch.commit, head).await? else {
-            let hint = if git.is_shallow().await { "git fetch --unshallow" } else { USE_FILE };
+            let hint = if git.is_shallow().await { shell("git fetch --unshallow") } else { USE_FILE.into() };
             let message = format!("HEAD has no merge base with {}", branch.name());
-            return Ok(Err(Problem { message, hint: hint.into() }));
+            return Ok(Err(Problem { message, hint }));
         };
         let changed = git.changed_files(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };

@@ -112,7 +112,7 @@ pub(crate) fn unless_stopped<T>(
 ) -> CommandResult<Option<T>> {
     match result {
         Err(error) if !matches!(error.kind, ErrorKind::Stopped(_)) => {
-            session.warn_once(format!("not checked: {subject}: {:#}", error.error));
+            session.warn(&[format!("not checked: {subject}: {:#}", error.error)]);
             Ok(None)
         }
         result => result.map(Some),

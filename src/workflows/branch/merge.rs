@@ -9,7 +9,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::suggestion::{drop_blocked, hint};
+use crate::core::model::suggestion::{drop_blocked, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::{Record, Run};
@@ -100,14 +100,16 @@ async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {
         (None, None) => "HEAD is detached, and is not the tip of a remote-tracking branch".to_owned(),
     };
     let remedy = match deployed.checkout {
-        Checkout::BehindUpstream | Checkout::Diverged => "to get its commits: git pull --rebase",
-        Checkout::Ahead { .. } => "push to the branch of the pull request",
+        Checkout::BehindUpstream | Checkout::Diverged => hint!["to get its commits: ", shell("git pull --rebase")],
+        Checkout::Ahead { .. } => "push to the branch of the pull request".into(),
         Checkout::Merged { .. } => {
             "a merge of HEAD would change nothing; push it if it takes values out of a pull request, or else start a \
              new branch from the deployed one"
+                .into()
         }
         Checkout::OnDeployedBranch { .. } => {
             "pull, or move your commits to another branch; a push to the deployed branch would deploy them untested"
+                .into()
         }
     };
     CommandError::refused(format!("{problem}, so a merge could deploy other values than those that were read"))

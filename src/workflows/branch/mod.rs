@@ -84,11 +84,11 @@ impl Survey {
         const UNCHECKED: &str = "not checked for earlier runs and holds";
         let mut records = BTreeMap::new();
         for listed in self.list_records(session).await {
-            let listed = listed.inspect_err(|error| session.warn_once(format!("{UNCHECKED}: {error}")));
+            let listed = listed.inspect_err(|error| session.warn(&[format!("{UNCHECKED}: {error}")]));
             for (owner, stored) in listed.unwrap_or_default() {
                 match stored {
                     Ok(stored) => drop(records.insert(owner.workload, stored.record)),
-                    Err(error) => session.warn_once(format!("{UNCHECKED}: {error}")),
+                    Err(error) => session.warn(&[format!("{UNCHECKED}: {error}")]),
                 }
             }
         }

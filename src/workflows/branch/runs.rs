@@ -8,6 +8,7 @@ use super::{BranchReader, Reading, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
+use crate::cli::ui::streams::say;
 use crate::core::model::resources::{format_set_flags, restrict_to_keys};
 use crate::core::model::suggestion::{command, from_git, hint};
 use crate::core::model::workload::WorkloadRef;
@@ -19,6 +20,7 @@ use crate::core::record::stored_text::commits::reasons_in;
 use crate::core::review::{OwnRuns, Undo, may_await_merge};
 use crate::error::{CommandError, CommandResult};
 use crate::render::review::{BranchReview, BranchRun};
+use crate::render::term::diagnostic::Diagnostic;
 use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
 use crate::workflows::branch::revert::MergeRevert;
@@ -95,8 +97,9 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
     }
     if !has_own_run && !all_namespaces && !has_names {
         for namespace in Box::pin(other_namespaces(session, &reader)).await? {
-            let rollback = session.connection_flags.show(from_git("rollback", &namespace));
-            session.warn(&[format!("the cuts of this branch in namespace {namespace} stay; to undo them: {rollback}")]);
+            let stay = format!("the decreases of this branch in namespace {namespace} stay; to undo them: ");
+            let rollback = session.connection_flags.hint_line(hint![stay, from_git("rollback", &namespace)]);
+            say([Diagnostic::warning(rollback)]);
             cuts.is_partial = true;
         }
     }
@@ -141,12 +144,12 @@ impl Cuts {
                 Undo::Merged { run } => session.print_notice(&format!("{name}: run {run} is merged, and stays"))?,
                 Undo::Foreign { .. } if is_resize_branch => {}
                 Undo::Stays { run, cut } | Undo::Foreign { run, cut } => {
+                    let is_last = present.record.run.as_ref().is_some_and(|last| last.started.run == *run);
+                    let reason = if is_last { "it may be of another branch" } else { "it is not the last run" };
                     let old = format_set_flags(&restrict_to_keys(&live.template, cut));
                     let restore = command("rollout", workload).with_flags(&old);
-                    session.warn(&[format!(
-                        "{name}: the cut of run {run} stays, because it is not the last run, or may be of another branch; to undo it: {}",
-                        session.connection_flags.show(restore)
-                    )]);
+                    let stays = format!("{name}: the decrease of run {run} stays, because {reason}; to undo it: ");
+                    session.warn(&[hint![stays, restore]]);
                     self.is_partial = true;
                 }
             }

@@ -142,7 +142,7 @@ impl Survey {
                 let name = workload.label(true);
                 reader
                     .session
-                    .warn_once(format!("{name} is left out: only its name matches the manifest of another workload"));
+                    .warn(&[format!("{name} is left out: only its name matches the manifest of another workload")]);
                 *reading = Reading::Absent;
             }
         }

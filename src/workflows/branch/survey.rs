@@ -325,7 +325,7 @@ impl Survey {
         }
         let of_namespace = namespaces::annotations(&session.connection.read, &live.reference.namespace).await;
         let of_namespace =
-            of_namespace.inspect_err(|error| session.warn_once(format!("not checked for kapr.dev/min: {error}")));
+            of_namespace.inspect_err(|error| session.warn(&[format!("not checked for kapr.dev/min: {error}")]));
         let annotations = live.annotations.clone().or(&of_namespace.unwrap_or_default());
         let containers = with_injected(&live.template, pods.iter());
         conditions.pin_violations = annotations.pin_violations(&containers, &review.changes);

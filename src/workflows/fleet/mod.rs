@@ -22,14 +22,15 @@ pub(crate) use self::options::Options;
 use self::prompt::prompt;
 use self::survey::{Kept, Surveyed, survey};
 use self::verify_offer::Agreement;
+use crate::cli::environment::Scope;
 use crate::cli::ui::confirm::{PromptAnswer, ask_or_exit};
-use crate::cli::ui::streams::{stderr_columns, write_stderr_verbatim};
+use crate::cli::ui::streams::{say, stderr_columns, write_stderr_verbatim};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::mode::{AfterRefusal, View};
 use crate::core::rollout::fleet::{FleetScheduler, ScheduleSlot, Waves};
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
-use crate::render::fleet::PlanTable;
+use crate::render::fleet::{PlanTable, planned_warnings};
 use crate::render::rollout::view_model::Position;
 use crate::render::term::mode::Progress;
 use crate::workflows::pipeline::{Clusters, Setting, Target};
@@ -59,6 +60,7 @@ async fn survey_and_confirm(
 
     let has_pending = workloads.iter().any(Surveyed::is_pending);
     if options.is_dry_run && !options.has_plan && has_pending {
+        show_plan(&workloads, options);
         clusters.sessions[0].print_preview(&prompt(&workloads, options))?;
         return Ok(CommandOutcome::Previewed.partial_if(options.is_partial));
     }
@@ -113,18 +115,19 @@ fn assign_settings(workloads: &mut [Surveyed<'_>], view: View) {
     }
 }
 
-/// Shows the plan before the prompt, and also with `--yes` unless stderr is reserved or quiet.
+/// Shows the plan before the prompt, and also with `--yes` unless stderr is reserved or quiet. Then it only warns.
 fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
-    let is_silent = |first: &Surveyed<'_>| {
-        options.yes && matches!(first.target.session.mode().progress, Progress::Json | Progress::Quiet)
-    };
-    let Some(first) = workloads.first().filter(|_| options.has_plan) else { return };
-    if is_silent(first) {
-        first.target.session.warn(&preview::shared_shortages(workloads.iter().map(|surveyed| &surveyed.member)));
-        return;
+    let Some(session) = workloads.first().map(|first| first.target.session) else { return };
+    let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
+
+    let is_silent = options.yes && matches!(session.mode().progress, Progress::Json | Progress::Quiet);
+    if is_silent && options.mode.view == View::Board {
+        return session.warn(&preview::shared_shortages(workloads.iter().map(|surveyed| &surveyed.member)));
+    }
+    if is_silent || !options.has_plan {
+        return say(planned_warnings(&items, &session.connection_flags));
     }
 
-    let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
     let (min_duration, flags) = (planned_duration(workloads, options), &workloads[0].target.session.connection_flags);
     let plan = PlanTable {
         items: &items,
@@ -133,7 +136,7 @@ fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
         is_wide: workloads[0].target.session.is_wide(),
         flags,
     };
-    write_stderr_verbatim(&(plan.text(stderr_columns()) + "\n"));
+    write_stderr_verbatim(&(plan.text(stderr_columns(), &Scope::current().said) + "\n"));
 }
 
 /// The wave and cluster of each workload, in this order.

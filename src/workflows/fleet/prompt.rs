@@ -7,6 +7,7 @@ use super::survey::Surveyed;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::fleet::{FleetMember, MaxFailed, RequestsDelta, common_cause};
 use crate::render::prompt::Prompt;
+use crate::render::term::style::Line;
 use crate::render::term::text::plural;
 use crate::render::{decreases, fleet};
 
@@ -22,8 +23,8 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
     };
     let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
     let refused = workloads.iter().filter_map(|surveyed| {
-        let reason = surveyed.target.session.connection_flags.message(surveyed.refusal()?);
-        Some(format!("{}: {reason}", surveyed.member.workload.label(has_namespaces)))
+        let reason = surveyed.target.session.connection_flags.line(surveyed.refusal()?);
+        Some(Line::from(format!("{}: ", surveyed.member.workload.label(has_namespaces))).then(reason))
     });
     let refused = refused.collect::<Vec<_>>();
     let unchanged = workloads.len() - pending.len() - refused.len();
@@ -44,8 +45,8 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
         fleet::requests_delta_text(delta),
     );
     let skipped = (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label));
-    let more =
-        (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
+    let more = (refused.len() > MAX_LISTED_REFUSALS)
+        .then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS).into());
     let changes = pending.iter().filter(|member| !options.has_plan && !member.changes.is_empty());
     let other_decreases = workloads.iter().flat_map(|Surveyed { member, target, .. }| {
         decreases::fields(
@@ -63,7 +64,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
         .labeled(other_decreases)
         .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
         .fields("skipped", skipped)
-        .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
+        .lines("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
 }
 
 fn run_origins(members: &[&FleetMember], has_namespaces: bool) -> Vec<String> {

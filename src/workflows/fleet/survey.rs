@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::inform;
+use crate::cli::ui::streams::{inform, say};
 use crate::clock::Clock as _;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
@@ -210,8 +210,8 @@ async fn survey_target(
     // The table has them otherwise, and a full plan prints them itself.
     if kept == Kept::Summaries && session.is_read_only && session.mode().output == OutputFlag::Json {
         inform(&report.notices);
-        inform(&session.caveats(&report));
-        session.warn(&report.input_warnings);
+        say(session.caveats(&report).into_iter().map(|caveat| caveat.about([member.workload.label(true)])));
+        say(report.input_warnings.iter().map(|warning| session.warning(warning).about([member.workload.label(true)])));
     }
     let result = assess_rollout(session, args, spec, &report, member);
 
@@ -288,9 +288,7 @@ async fn survey_control(
     if !request.args.yes {
         // These belong before the prompt too.
         let of_rollback = warnings.into_iter().filter(|_| request.action == ControlAction::RollBack);
-        let named =
-            of_rollback.chain(findings.warnings()).map(|warning| format!("{}: {warning}", member.workload.label(true)));
-        session.warn(&named.collect::<Vec<_>>());
+        member.notes = of_rollback.chain(findings.warnings()).map(Hint::from).collect();
     }
 
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();

@@ -3,11 +3,11 @@
 use super::control::ControlRequest;
 use super::execute::{BackgroundTask, execute_with_view};
 use super::takeover::{Reply, confirm_takeover};
-use super::{Operation, Preflight, Prepared, Target};
+use super::{Operation, Preflight, Prepared, Setting, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
 use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::streams::{say, write_stderr};
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
@@ -49,6 +49,13 @@ impl Target<'_> {
         Ok(ended)
     }
 
+    /// Leaves out what the `confirmed` plan has warned of.
+    fn warn(&self, warnings: &[Hint], confirmed: Option<&FleetMember>) {
+        let name = matches!(self.setting, Setting::InSequence(_)).then(|| self.workload().label(true));
+        let new = warnings.iter().filter(|warning| confirmed.is_none_or(|member| !member.notes.contains(warning)));
+        say(new.map(|warning| self.session.warning(warning).about(name.clone())));
+    }
+
     /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
     pub(crate) fn prompts_for_approval(&self) -> bool {
         can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
@@ -64,7 +71,7 @@ impl Target<'_> {
     ) -> CommandResult<Option<WorkloadOutcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
-        let warn = |warnings: &[Hint]| session.warn(warnings);
+        let warn = |warnings: &[Hint]| self.warn(warnings, confirmed);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
         let stopped = |reason| self.stopped_in_preflight(reason);
         let name = self.workload();
@@ -87,14 +94,17 @@ impl Target<'_> {
                 }
             };
 
-        let prompt = prepared.prompt.clone().warnings(session.connection_flags.messages(&prepared.warnings));
+        let prompt = prepared
+            .prompt
+            .clone()
+            .warnings(prepared.warnings.iter().map(|warning| session.connection_flags.line(warning)));
         if matches!(self.operation, Operation::Control(ControlRequest { is_dry_run: true, .. }, _)) {
             session.print_preview(&prompt)?;
             return Ok(None);
         }
 
         if consent.yes || confirmed.is_some() {
-            session.warn(&prepared.warnings);
+            warn(&prepared.warnings);
         }
 
         // The user decides again if the offered analysis is impossible, or if its preflight has found more.

@@ -9,7 +9,7 @@ use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
 use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::inform;
+use crate::cli::ui::streams::{inform, say};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::description;
@@ -28,6 +28,7 @@ use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
 use crate::render::fleet::requests_change;
 use crate::render::plan as plan_view;
 use crate::render::prompt::Prompt;
+use crate::render::term::diagnostic::Diagnostic;
 use crate::source::is_url;
 use crate::store::StoredRecord;
 
@@ -62,7 +63,6 @@ pub(crate) async fn preflight(
     let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
     if setting != Setting::OnBoard {
         inform(&report.notices);
-        inform(&session.caveats(&report));
     }
     warn(&report.input_warnings.iter().map(Hint::from).collect::<Vec<_>>());
     if let Some(reason) = report.idle_reason(spec).filter(|_| args.selection().is_implicit()) {
@@ -78,6 +78,13 @@ pub(crate) async fn preflight(
         warn_of_unchecked_startup(spec, &report, warn);
         return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
+    // The plan and the result of several workloads have their caveats.
+    if setting == Setting::Alone {
+        say(session.caveats(&report));
+    }
+    let first_step = spec.policy.steps.first_step_note(report.plan.eligible().count());
+    say(first_step.filter(|_| setting == Setting::Alone).map(Diagnostic::note));
+
     let reference = spec.recommendation.workload.clone();
     let metrics = CredentialGuard::of_rollout(session, args, spec, warn).metrics(&report.analysis(spec), &reference)?;
     warn_of_ignored_settings(spec, &report, warn);

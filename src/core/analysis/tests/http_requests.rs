@@ -199,7 +199,7 @@ fn idle_canaries_next_to_busy_pods_get_advice() {
     let Some(Verdict::Inconclusive { why }) = measurement.verdict() else { panic!("{measurement:?}") };
     assert_eq!(
         why.to_string(),
-        "1 of 1 canary pods were idle while 1 control pod had load: send traffic to the canary pods and resume, or \
+        "1 of 1 resized pods were idle while 1 other pod had load: send traffic to the resized pods and resume, or \
          continue to a larger step with resume --skip-analysis"
     );
 }

@@ -148,6 +148,11 @@ impl Steps {
         Self(shares)
     }
 
+    /// Set if a run does not begin with the first of these steps.
+    pub(crate) fn first_step_note(&self, eligible: usize) -> Option<&'static str> {
+        (self.with_safe_first_step(eligible) != *self).then_some("a one-pod step is added first")
+    }
+
     /// Warnings about steps that are probably unintended for this number of eligible pods.
     pub fn warnings(&self, eligible: usize) -> Vec<String> {
         let verb = if eligible == 1 { "is" } else { "are" };
@@ -163,9 +168,6 @@ impl Steps {
                 String::new()
             };
             out.push(format!("step {count} means {count} pods, but only {eligible} {verb} eligible{suggestion}"));
-        }
-        if self.with_safe_first_step(eligible) != *self {
-            out.push("a one-pod step is added first".to_owned());
         }
         out.extend(describe_uncovered(&self.0, eligible).map(|coverage| format!("the steps cover only {coverage}")));
         out
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[rstest]
-    #[case("10,50,100", 4, &["step 10 means 10 pods, but only 4 are eligible; did you mean 10%?", "a one-pod step is added first"])]
+    #[case("10,50,100", 4, &["step 10 means 10 pods, but only 4 are eligible; did you mean 10%?"])]
     #[case("1,50", 4, &["step 50 means 50 pods, but only 4 are eligible; did you mean 50%?"])]
     #[case("1,500", 4, &["step 500 means 500 pods, but only 4 are eligible"])]
     #[case("1", 4, &["the steps cover only 1 of 4 pods; 3 are not part of any step"])]

@@ -14,7 +14,7 @@ use std::fmt::{self, Write as _};
 use serde::{Serialize, Serializer};
 
 pub use self::sentence::Hint;
-pub(crate) use self::sentence::hint;
+pub(crate) use self::sentence::{hint, shell};
 pub use self::verb::Verb;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};

@@ -14,6 +14,18 @@ pub struct Hint(Vec<Part>);
 enum Part {
     Text(String),
     Command(Suggestion),
+    Shell(String),
+}
+
+/// A part of a hint as it is printed.
+pub(crate) struct Span {
+    pub text: String,
+    pub is_command: bool,
+}
+
+/// A command that needs no connection flags, or what continues a suggested one, such as ` > FILE`.
+pub(crate) fn shell(words: impl Into<String>) -> Hint {
+    Hint(vec![Part::Shell(words.into())])
 }
 
 /// Joins texts, suggestions and hints into one hint.
@@ -64,16 +76,17 @@ impl Hint {
 
     /// Without connection flags, for data such as JSON and commit messages. Nothing adds them to the text later.
     pub fn to_data(&self) -> String {
-        self.format(&|_| String::new())
+        self.spans(&|_| String::new()).into_iter().map(|span| span.text).collect()
     }
 
     /// See [`Suggestion::format`].
-    pub(crate) fn format(&self, connection: &dyn Fn(Program) -> String) -> String {
-        let format = |part: &Part| match part {
-            Part::Text(text) => text.clone(),
-            Part::Command(command) => command.format(connection),
-        };
-        self.0.iter().map(format).collect()
+    pub(crate) fn spans(&self, connection: &dyn Fn(Program) -> String) -> Vec<Span> {
+        let spans = self.0.iter().map(|part| match part {
+            Part::Text(text) => Span { text: text.clone(), is_command: false },
+            Part::Command(command) => Span { text: command.format(connection), is_command: true },
+            Part::Shell(words) => Span { text: words.clone(), is_command: true },
+        });
+        spans.collect()
     }
 }
 

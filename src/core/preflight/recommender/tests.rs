@@ -38,7 +38,7 @@ fn a_cut_as_deep_as_a_denied_one_is_left_out(#[case] events: &str, #[case] milli
     let mut notices = Vec::new();
     let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
     assert_eq!(*fitted.containers() == recommended, is_kept);
-    assert_eq!(Hint::join(notices, "").to_data().contains("the cut to 200m in run 1 was denied"), !is_kept);
+    assert_eq!(Hint::join(notices, "").to_data().contains("the decrease to 200m in run 1 was denied"), !is_kept);
 }
 
 #[rstest]

@@ -17,7 +17,8 @@ mod tests {
     #[test]
     fn every_kapr_command_of_the_policy_gets_flags() {
         let policy = include_str!("../persist/warning-policy.yaml");
-        let shown = parse(policy).format(&|_| " --context a".to_owned());
+        let spans = parse(policy).spans(&|_| " --context a".to_owned());
+        let shown: String = spans.into_iter().map(|span| span.text).collect();
         assert_eq!(shown, policy.replace("kubectl kapr ", "kubectl kapr --context a "));
     }
 }

@@ -29,7 +29,7 @@ use crate::core::rollout::final_check::Live;
 const MAX_NAMES: usize = 3;
 
 #[derive(Debug)]
-enum Warning {
+pub(crate) enum Warning {
     Sentence(String),
     /// The rest of a sentence that starts with the workload's name.
     Predicate(String),
@@ -139,12 +139,8 @@ impl Adoptable {
     }
 
     /// Each starts with `label`, which names the workload.
-    pub(crate) fn warnings(&self, label: &str) -> Vec<String> {
-        let lines = self.warnings.iter().map(|warning| match warning {
-            Warning::Sentence(text) => format!("{label}: {text}"),
-            Warning::Predicate(text) => format!("{label} {text}"),
-        });
-        lines.collect()
+    pub(crate) fn warnings(&self) -> &[Warning] {
+        &self.warnings
     }
 
     /// Whether the template has the values, and no pod has to be resized first.
@@ -195,7 +191,11 @@ mod tests {
         let standing = Standing::of(&record, Some(&web), pods.iter());
         let adoptable = Adoptable::check(web, &record, &standing, &pods, AdoptOptions::default(), 37, at).unwrap();
         assert_eq!(adoptable.validated.values, containers(&[("app", "requests.cpu=50m")]));
-        assert!(adoptable.warnings("web")[0].contains("sidecars: mesh"), "{:?}", adoptable.warnings);
+        assert!(
+            matches!(&adoptable.warnings[0], Warning::Sentence(text) | Warning::Predicate(text) if text.contains("sidecars: mesh")),
+            "{:?}",
+            adoptable.warnings
+        );
         assert!(adoptable.is_already_adopted(None));
     }
 }

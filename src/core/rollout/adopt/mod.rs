@@ -30,6 +30,7 @@ mod task;
 mod values;
 
 pub use self::adoptable::Adoptable;
+pub(crate) use self::adoptable::Warning;
 pub(crate) use self::plan::{AdoptionPlan, never_held, plan_adoption, plan_undo};
 pub use self::preparation::ControllerRevision;
 pub(crate) use self::preparation::unused_revision;

@@ -73,6 +73,9 @@ pub(crate) struct FleetMember {
     /// The warnings that the prompt for this workload alone would have.
     #[serde(skip)]
     pub notes: Vec<Hint>,
+    /// Why its steps differ from those that were asked for.
+    #[serde(skip)]
+    pub remarks: Vec<&'static str>,
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,
     /// Usage history of its containers, if requested.
@@ -140,6 +143,7 @@ impl FleetMember {
             notices: Vec::new(),
             evaluator_notice: None,
             notes: Vec::new(),
+            remarks: Vec::new(),
             requests_delta: RequestsDelta::default(),
             history: Vec::new(),
             warning: None,
@@ -181,9 +185,8 @@ impl FleetMember {
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
         let mut notes = preflight.input_warnings.iter().map(Hint::from).collect::<Vec<_>>();
         notes.extend(preflight.prompt_warnings(spec).into_texts());
-        if preflight.is_urgent() {
-            notes.extend(preflight.pace_note().filter(|_| !preflight.safety.is_restoration).map(Hint::from));
-        }
+        let pace = preflight.pace_note().filter(|_| preflight.is_urgent() && !preflight.safety.is_restoration);
+        let first_step = spec.policy.steps.first_step_note(preflight.plan.eligible().count());
         Self {
             pods: preflight.plan.to_resize_count(),
             changes,
@@ -202,6 +205,7 @@ impl FleetMember {
             notices: preflight.notices.clone(),
             evaluator_notice: preflight.evaluator_notice,
             notes,
+            remarks: pace.into_iter().chain(first_step).collect(),
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),

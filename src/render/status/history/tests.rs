@@ -71,7 +71,7 @@ fn details(#[case] name: &str, #[case] run_index: usize) {
     let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
-    let text = detail(&record_fixtures::reference(), &entries[run_index], &builder.record, 80, now);
+    let text = detail(&record_fixtures::reference(), &entries[run_index], &builder.record, false, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
 }
@@ -90,7 +90,7 @@ fn every_takeover_is_listed() {
     builder.write_as("root@vm", vec![crate::core::record::journal::Entry::RollbackStarted { cause, is_abort: false }]);
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
-    let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);
+    let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, false, 80, now);
     let at = |seconds_ago: u64| text::time(record_fixtures::at(builder.now - seconds_ago));
     let takeovers = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)]
         .map(|(by, seconds_ago)| format!("{by}, {}", at(seconds_ago)));
@@ -98,7 +98,7 @@ fn every_takeover_is_listed() {
     for (line, takeover) in lines.iter().zip(&takeovers) {
         assert!(line.ends_with(takeover), "{line:?} should end with {takeover:?}\n{text}");
     }
-    assert!(lines[3].starts_with("reason"), "{text}");
+    assert!(lines[3].starts_with("origin"), "{text}");
 }
 
 #[test]

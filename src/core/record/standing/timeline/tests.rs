@@ -64,31 +64,31 @@ fn these_cuts_have_led_to_the_value(#[case] events: &str, #[case] want: &str) {
 #[rstest]
 #[case::hotfix(
     "adopt 230, days 200, release 750, days 89",
-    "a deploy raised it to 750m after the cut to 230m in run 1"
+    "a deploy raised it to 750m after the decrease to 230m in run 1"
 )]
 #[case::expired("adopt 230, release 750, days 90", "")]
 #[case::accepted("adopt 230, release 750, days 80, run 750, days 10", "")]
 #[case::twice(
     "adopt 230, release 1000, days 80, release 2000, days 80",
-    "a deploy raised it to 2 after the cut to 230m in run 1"
+    "a deploy raised it to 2 after the decrease to 230m in run 1"
 )]
-#[case::plain_merge("run 230, merge, release 1000", "a deploy raised it to 1 after the cut to 230m in run 1")]
-#[case::by_a_run("adopt 230, run 300, days 89", "a run raised it to 300m after the cut to 230m in run 1")]
-#[case::by_hand("adopt 230, resize 1000", "another client raised it to 1 after the cut to 230m in run 1")]
-#[case::rolled_back("adopt 400, run 230, rollback", "the cut to 230m in run 2 was rolled back")]
-#[case::denied("fail 230", "the cut to 230m in run 1 was denied")]
+#[case::plain_merge("run 230, merge, release 1000", "a deploy raised it to 1 after the decrease to 230m in run 1")]
+#[case::by_a_run("adopt 230, run 300, days 89", "a run raised it to 300m after the decrease to 230m in run 1")]
+#[case::by_hand("adopt 230, resize 1000", "another client raised it to 1 after the decrease to 230m in run 1")]
+#[case::rolled_back("adopt 400, run 230, rollback", "the decrease to 230m in run 2 was rolled back")]
+#[case::denied("fail 230", "the decrease to 230m in run 1 was denied")]
 #[case::allowed("adopt 230, release 750, allow 1", "")]
 #[case::raised_after_allow(
     "adopt 230, release 750, allow 1, release 800",
-    "a deploy raised it to 800m after the cut to 230m in run 1"
+    "a deploy raised it to 800m after the decrease to 230m in run 1"
 )]
 #[case::validated_again("adopt 230, release 750, run 230", "")]
-#[case::vetoed("branch 230, branch 1000, rollback", "a run raised it to 1 after the cut to 230m in run 1")]
+#[case::vetoed("branch 230, branch 1000, rollback", "a run raised it to 1 after the decrease to 230m in run 1")]
 #[case::not_deployed_yet("run 230, restart", "")]
 #[case::raise_rolled_back("adopt 230, run 300, rollback", "")]
 #[case::without_a_run(
     "release 230, release 1000, days 89",
-    "a deploy raised it to 1 after the cut to 230m by a deploy"
+    "a deploy raised it to 1 after the decrease to 230m by a deploy"
 )]
 #[case::only_a_raise("release 2000", "")]
 #[case::no_cut("adopt 1000, release 2000", "")]
@@ -146,7 +146,7 @@ fn a_cut_and_a_hold_outlast_any_number_of_runs_in_bounded_size() {
     }
     assert_eq!(cuts(&story), "1:1000!");
     assert_eq!(story.standing().values().amount(&slot(CPU)), Some(400));
-    assert_eq!(holds(&story), "the cut to 230m in run 2 was rolled back");
+    assert_eq!(holds(&story), "the decrease to 230m in run 2 was rolled back");
     assert!(sizes[299] < sizes[149] * 11 / 10, "{sizes:?}");
     story.apply("allow", 2);
     assert_eq!(holds(&story), "");
@@ -164,7 +164,7 @@ fn a_revert_that_reuses_the_old_revision_holds_the_value() {
     let revisions = story.workload.revisions.as_mut().unwrap();
     let original = revisions.remove(0);
     revisions[1].first_released = original.since;
-    assert_eq!(holds(&story), "a deploy raised it to 1 after the cut to 230m by a deploy");
+    assert_eq!(holds(&story), "a deploy raised it to 1 after the decrease to 230m by a deploy");
 }
 
 #[rstest]
