@@ -9,14 +9,13 @@ use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
 use crate::render::decreases;
 use crate::render::rollout::shown_steps::ShownSteps;
-use std::collections::BTreeSet;
 
 use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Run, RunTask};
 use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
 use crate::core::rollout::fleet::approval::Incomplete;
-use crate::render::rollout::change::key_label;
+use crate::render::value_change::ValueChange;
 
 const fn label_of(action: ControlAction) -> &'static str {
     match action {
@@ -30,8 +29,8 @@ const fn label_of(action: ControlAction) -> &'static str {
 pub(crate) fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> {
     match action {
         ControlAction::Abort => Vec::new(),
-        _ if action.restores(run) => rollback_changes(&run.started.target, &run.distinct_baselines(), "→"),
-        _ => changes(&run.started.target, &run.distinct_baselines(), "→"),
+        _ if action.restores(run) => rollback_changes(&run.started.target, &run.distinct_baselines()),
+        _ => changes(&run.started.target, &run.distinct_baselines()),
     }
 }
 
@@ -43,18 +42,11 @@ pub(crate) fn short_changes(action: ControlAction, run: &Run, has_several_contai
     let baselines = run.distinct_baselines();
     let is_named = has_several_containers || run.started.target.len() > 1;
     let texts = run.started.target.settings().map(|setting| {
-        let key = setting.slot.key;
-        let mut others = baselines.iter().map(|baseline| baseline.amount(&setting.slot)).collect::<BTreeSet<_>>();
-        others.remove(&Some(setting.amount));
-        let old = others.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-        let old = old.collect::<Vec<_>>().join(" or ");
-        let new = key.display(setting.amount);
+        let old = baselines.iter().map(|baseline| baseline.amount(&setting.slot));
+        let change = ValueChange::new(setting.slot.key, old, setting.amount);
+        let change = if action.restores(run) { change.reversed() } else { change };
         let prefix = if is_named { format!("{}: ", setting.slot.container) } else { String::new() };
-        match key_label(key) {
-            label if others.is_empty() => format!("{prefix}{label} {new}"),
-            label if action.restores(run) => format!("{prefix}{label} {new}→{old}"),
-            label => format!("{prefix}{label} {old}→{new}"),
-        }
+        prefix + &change.short()
     });
     texts.collect()
 }

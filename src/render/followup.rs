@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::connection_flags::ConnectionFlags;
-use super::rollout::change::key_label;
 use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use super::term::text;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::followup::{Attention, Basis, CheckedCut, Cut, CutVerdict, FollowUp, Held};
+use crate::render::value_change::ValueChange;
 
 const COLUMNS: &[Column] = &[
     Column::non_empty("CONTEXT"),
@@ -26,9 +26,7 @@ pub(crate) struct Row<'a> {
 
 /// `cpu 1→250m`.
 pub(crate) fn change(cut: &Cut) -> String {
-    let key = cut.slot.key;
-    let old = cut.old.map_or("none".to_owned(), |old| key.display(old));
-    format!("{} {old}→{}", key_label(key), key.display(cut.new))
+    ValueChange::new(cut.slot.key, [cut.old], cut.new).short()
 }
 
 /// The `STATE` of a workload that needs attention.

@@ -31,6 +31,7 @@ pub(crate) mod states;
 pub(crate) mod status;
 pub(crate) mod term;
 mod usage;
+pub(crate) mod value_change;
 
 #[cfg(test)]
 mod escaping_tests;

@@ -321,7 +321,7 @@ impl Subject<'_> {
             let deployed =
                 if has_other_values { restrict_to_keys(&workload.template, &values) } else { values.clone() };
             if has_other_values && self.expected.is_some_and(|expected| expected.role == Role::KeepsPods) {
-                let changes = changes(&deployed, std::slice::from_ref(&values), "→").join("; ");
+                let changes = changes(&deployed, std::slice::from_ref(&values)).join("; ");
                 session.warn(&[format!(
                     "the deploy changed the resources of {} ({changes}): a normal rollout replaces the pods",
                     self.label

@@ -75,7 +75,7 @@ fn warn_of(Announcements { lowered, restarted }: Announcements) {
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcements) -> Prompt {
     let describe = |target: &AdoptTarget<'_>| {
         let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
-        let changes = changes(&validated.values, std::slice::from_ref(&workload.template), "→").join("; ");
+        let changes = changes(&validated.values, std::slice::from_ref(&workload.template)).join("; ");
         let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
         format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
     };

@@ -27,7 +27,7 @@ use crate::core::preflight::startup::description;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::run::pause::Pause;
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::rollout::change::key_label;
+use crate::render::value_change::{Arrow, ValueChange};
 
 pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
@@ -133,13 +133,9 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
 pub(crate) fn changes(target: &ContainerResources, plan: &Plan, usage: &ContainerResources) -> Vec<String> {
     let line = |(name, resources): (&String, &Resources)| {
         let values = resources.present().map(|(key, value)| {
-            let current = current_values(plan, name, key);
-            let new = key.display(value);
-            if current.iter().all(|old| *old == Some(value)) {
-                return format!("{key} {new}");
-            }
-            let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-            format!("{key} {} → {new}{}", current.collect::<Vec<_>>().join(" or "), usage_note(usage, name, key))
+            let change = ValueChange::new(key, current_values(plan, name, key), value);
+            let usage = if change.is_change() { usage_note(usage, name, key) } else { String::new() };
+            change.long(Arrow::Unicode) + &usage
         });
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
@@ -160,15 +156,9 @@ pub(crate) fn short_changes(target: &ContainerResources, report: &PreflightRepor
     for (name, resources) in target {
         let prefix = if is_named { format!("{name}: ") } else { String::new() };
         for (key, value) in resources.present() {
-            let current = current_values(plan, name, key);
-            if current.iter().any(|old| *old != Some(value)) {
-                let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-                let (label, current) = (key_label(key), current.collect::<Vec<_>>().join(" or "));
-                texts.push(format!(
-                    "{prefix}{label} {current}→{}{}",
-                    key.display(value),
-                    usage_note(&usage, name, key)
-                ));
+            let change = ValueChange::new(key, current_values(plan, name, key), value);
+            if change.is_change() {
+                texts.push(format!("{prefix}{}{}", change.short(), usage_note(&usage, name, key)));
             }
         }
     }
@@ -180,13 +170,9 @@ fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
     let changing =
         plan.eligible().filter(|(_, eligible)| !eligible.at_target).filter_map(|(pod, _)| pod.pod_level.as_deref());
     let line = |change: &BeforeAfter| {
-        let values = change.after.present().map(|(key, value)| match change.before.get(key) {
-            Some(old) if old != value => {
-                let (old, new) = key.display_pair(old, value);
-                format!("{key} {old} → {new}")
-            }
-            _ => format!("{key} {}", key.display(value)),
-        });
+        let values = change.after.present();
+        let values =
+            values.map(|(key, new)| ValueChange::new(key, change.before.get(key).map(Some), new).long(Arrow::Unicode));
         format!("pod-level: {}", values.collect::<Vec<_>>().join(", "))
     };
     changing.map(line).collect()
@@ -233,17 +219,11 @@ const fn verdict(pod: &PodPlan) -> &'static str {
     }
 }
 
-/// `requests.cpu 20m→25m`; the container is named where there are several.
+/// `cpu 20m→25m`; the container is named where there are several.
 fn change_cell(pod: &PodPlan, changes: &ContainerResources) -> String {
     let container_change = |(name, resources): (&String, &Resources)| {
         let before = pod.before.get(name).copied().unwrap_or_default();
-        let values = resources.present().map(|(key, value)| {
-            let (old, new) = match before.get(key) {
-                Some(old) => key.display_pair(old, value),
-                None => ("none".to_owned(), key.display(value)),
-            };
-            format!("{key} {old}→{new}")
-        });
+        let values = resources.present().map(|(key, new)| ValueChange::new(key, [before.get(key)], new).short());
         let values = values.collect::<Vec<_>>().join(", ");
         if pod.before.len() > 1 { format!("{name}: {values}") } else { values }
     };

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{FRAME, Section, ValueRow, amount, code};
+use super::{FRAME, Section, ValueRow, code};
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::report::RequestsChange;
 use crate::render::term::text::plural;
+use crate::render::value_change::ValueChange;
 
 #[derive(Default)]
 pub(super) struct Namespaces(BTreeMap<String, Namespace>);
@@ -27,7 +28,7 @@ impl Namespace {
         self.values.value(row);
 
         let container = row.container.map(|name| format!(" {}", code(name))).unwrap_or_default();
-        let change = format!("{}→{}", amount(row.key, row.old), amount(row.key, row.new));
+        let change = ValueChange::new(row.key, [row.old], row.new).short_amounts();
         self.amounts.entry(format!("{}{container}", row.workload)).or_default().insert(row.key, change);
     }
 

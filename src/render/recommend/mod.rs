@@ -40,6 +40,7 @@ use crate::core::recommend::{
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::core::status::report::Prices;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::value_change::{Arrow, ValueChange};
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the command")]
@@ -247,13 +248,9 @@ pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     page.into_text()
 }
 
-/// `500m→120m`, or `none→120m`; `None` if the value is unchanged.
-fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) -> Option<String> {
-    let after = container.changes().get(key)?;
-    let Some(before) = container.current.get(key) else { return Some(format!("none{arrow}{}", key.display(after))) };
-    let (before, after) = key.display_pair(before, after);
-    // The two are equal if some pods, but not all, already have the recommended value.
-    Some(if before == after { after } else { format!("{before}{arrow}{after}") })
+/// `None` if it stays. Its two sides are equal if some pods, but not all, already have the recommended value.
+fn change(container: &ContainerRecommendation, key: ResourceKey) -> Option<ValueChange> {
+    Some(ValueChange::new(key, [container.current.get(key)], container.changes().get(key)?))
 }
 
 /// The marker of a value that a rollout cannot apply, or that an operator would not keep. It is doubled if the
@@ -276,7 +273,8 @@ fn reasons(
 ) -> impl Iterator<Item = (ResourceKey, String)> {
     KEYS.into_iter().filter_map(move |key| {
         let stays = || Some(format!("stays {}", key.display(container.current.get(key)?)));
-        let (value, reason) = (change(container, key, " → ").or_else(stays)?, container.reasons.get(&key)?);
+        let value = change(container, key).map(|change| change.long_amounts(Arrow::Unicode)).or_else(stays)?;
+        let reason = container.reasons.get(&key)?;
         Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(key))).into_owned()))
     })
 }

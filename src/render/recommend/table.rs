@@ -4,7 +4,6 @@ use super::{KEYS, RecommendView, change, marker};
 use crate::core::analysis::usage::short_duration;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::fleet::delta_cells;
-use crate::render::rollout::change::key_label;
 use crate::render::term::table::{Column, DETAIL_INDENT, Spare, Table};
 use crate::render::term::text;
 
@@ -53,9 +52,7 @@ pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> Stri
     table.fit(line_width, Spare::default());
     let values = |workload: &WorkloadRecommendation| {
         let lines = workload.containers.iter().flat_map(|container| {
-            let value = |key| {
-                Some(format!("{} {}{}", key_label(key), change(container, key, "→")?, marker(workload, container, key)))
-            };
+            let value = |key| Some(change(container, key)?.short() + marker(workload, container, key));
             let prefix = if workload.containers.len() > 1 { format!("{}: ", container.name) } else { String::new() };
             let room = line_width.saturating_sub(DETAIL_INDENT.len() + text::width(&prefix)).max(MIN_VALUE_WIDTH);
             let lines = text::pack(&KEYS.into_iter().filter_map(value).collect::<Vec<_>>(), room);
@@ -77,8 +74,8 @@ fn build(view: &RecommendView, wide: bool, detail: Detail) -> Table {
         let changed = workload.containers.iter().filter(|container| !container.changes().is_empty());
         for container in changed.take(if has_values { usize::MAX } else { 1 }) {
             let [cpu_request, cpu_limit, memory_request, memory_limit] = KEYS.map(|key| {
-                let value = change(container, key, "→").filter(|_| has_values);
-                value.map_or_else(|| "-".to_owned(), |value| value + marker(workload, container, key))
+                let value = change(container, key).filter(|_| has_values);
+                value.map_or_else(|| "-".to_owned(), |value| value.short_amounts() + marker(workload, container, key))
             });
             let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
             table.row([

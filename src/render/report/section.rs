@@ -20,6 +20,7 @@ use crate::render::rollout::checks;
 use crate::render::rollout::wording::{outcome_label, preempted_summary};
 use crate::render::term::text::{age, plural, sanitize};
 use crate::render::usage::charts;
+use crate::render::value_change::{Arrow, ValueChange};
 
 pub(crate) struct Section {
     /// The index of the section, used in its HTML anchor.
@@ -231,7 +232,9 @@ fn pod_row(row: &PodRow, run: &RunReport, format: Format) -> PodTableRow {
     };
     let before_and_after = |index: usize, old: Option<u64>| match &row.now {
         CurrentPod::Present { values, .. } if values[index] == old => format!("{}, as before", show(index, old)),
-        CurrentPod::Present { values, .. } => format!("{} → {}", show(index, old), show(index, values[index])),
+        CurrentPod::Present { values, .. } => {
+            ValueChange::new(run.targets[index].key, [old], values[index]).long_amounts(Arrow::Unicode)
+        }
         CurrentPod::Gone | CurrentPod::Unreadable => format!("{} before", show(index, old)),
     };
     let values = row.before.iter().enumerate().map(|(index, old)| before_and_after(index, *old));

@@ -1,52 +1,46 @@
 //! A run's change, summarized for a table cell.
 
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::render::term::text;
+use crate::render::value_change::ValueChange;
 
 /// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
 /// unless all are unchanged. `baselines` pairs each baseline with its pod count, which is not shown.
 pub(crate) fn cell(target: &ContainerResources, baselines: &[(ContainerResources, usize)]) -> String {
-    let describe_container = |(name, resources): (&String, &Resources), include_unchanged: bool| {
-        let baselines = baselines.iter().filter_map(|(baseline, _)| baseline.get(name)).collect::<Vec<_>>();
-        let changes = resources.present().filter_map(|(key, value)| change(key, value, &baselines, include_unchanged));
+    let baselines = baselines.iter().map(|(baseline, _)| baseline.clone()).collect::<Vec<_>>();
+    let changed = describe(target, &baselines, ValueChange::is_change);
+    if changed.is_empty() { describe(target, &baselines, |_| true) } else { changed }
+}
+
+/// The same for one pod, with the values that it already had.
+pub(crate) fn of_pod(before: &ContainerResources, target: &ContainerResources) -> String {
+    describe(target, std::slice::from_ref(before), |_| true)
+}
+
+fn describe(
+    target: &ContainerResources,
+    baselines: &[ContainerResources],
+    is_shown: fn(&ValueChange) -> bool,
+) -> String {
+    let containers = target.iter().filter_map(|(name, resources)| {
+        let changes = of_container(name, resources, baselines).filter(is_shown).map(|change| change.short());
         let changes = changes.collect::<Vec<_>>().join(", ");
-        let is_named = target.len() > 1 && !changes.is_empty();
-        if is_named { format!("{}: {changes}", text::sanitize(name)) } else { changes }
-    };
-    let describe_all = |include_unchanged: bool| {
-        let containers = target
-            .iter()
-            .map(|container| describe_container(container, include_unchanged))
-            .filter(|description| !description.is_empty());
-        containers.collect::<Vec<_>>().join("; ")
-    };
-    let changed = describe_all(false);
-    if changed.is_empty() { describe_all(true) } else { changed }
+        let prefix = if target.len() > 1 { format!("{}: ", text::sanitize(name)) } else { String::new() };
+        (!changes.is_empty()).then(|| prefix + &changes)
+    });
+    containers.collect::<Vec<_>>().join("; ")
 }
 
-/// `cpu 100m/150m→250m`, with every distinct baseline value that differs from the new one.
-fn change(key: ResourceKey, new_value: u64, baselines: &[&Resources], include_unchanged: bool) -> Option<String> {
-    let mut old_values = baselines.iter().map(|resources| resources.get(key)).collect::<Vec<_>>();
-    old_values.sort_unstable();
-    old_values.dedup();
-    old_values.retain(|value| *value != Some(new_value));
-    let old_texts = old_values.into_iter().map(|value| value.map_or("none".to_owned(), |value| key.display(value)));
-    let old_text = old_texts.collect::<Vec<_>>().join("/");
-    let (label, new_text) = (key_label(key), key.display(new_value));
-    match old_text.as_str() {
-        "" => include_unchanged.then(|| format!("{label} {new_text}")),
-        _ => Some(format!("{label} {old_text}→{new_text}")),
-    }
-}
-
-/// The short label of a key. A bare resource name means its request.
-pub(crate) const fn key_label(key: ResourceKey) -> &'static str {
-    match key {
-        ResourceKey::RequestsCpu => "cpu",
-        ResourceKey::RequestsMemory => "memory",
-        ResourceKey::LimitsCpu => "cpu limit",
-        ResourceKey::LimitsMemory => "memory limit",
-    }
+/// One for each of the container's new values. `baselines` are the distinct values that the pods had before.
+pub(crate) fn of_container<'a>(
+    name: &'a str,
+    resources: &'a Resources,
+    baselines: &'a [ContainerResources],
+) -> impl Iterator<Item = ValueChange> + 'a {
+    resources.present().map(move |(key, amount)| {
+        let old = baselines.iter().filter_map(|baseline| baseline.get(name));
+        ValueChange::new(key, old.map(|old| old.get(key)), amount)
+    })
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::waits;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
+use crate::render::value_change::Arrow;
 
 pub(crate) struct Plain {
     sink: Sink,
@@ -89,7 +90,7 @@ impl Plain {
             let _ = write!(message, "; supersedes run {run}");
         }
         self.write_line(at, "run", &text::sanitize(&message));
-        for change in wording::changes_of(started, "->") {
+        for change in wording::changes_of(started, Arrow::Ascii) {
             self.write_line(at, "change", &change);
         }
         for warning in wording::ineligible_lines(&started.ineligible) {

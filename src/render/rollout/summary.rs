@@ -292,7 +292,7 @@ fn pod_lines(result: &RunResult, detail: Detail) -> Vec<Line> {
     let row = |pod: &&PodResult| {
         let style = StateStyle::of(pod.state, restoring);
         let message = match pod.state {
-            PodState::Ready if !pod.baseline.is_empty() => wording::brief_change(&pod.baseline, &result.target),
+            PodState::Ready if !pod.baseline.is_empty() => change::of_pod(&pod.baseline, &result.target),
             // Show no arrow: if the API server rejected the patch, the pod never had the target values.
             PodState::Restored if !pod.baseline.is_empty() => {
                 match &*change::cell(&restrict_to_keys(&pod.baseline, &result.target), &[]) {

@@ -19,6 +19,7 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::analysis::AnalysisRow;
 use crate::render::term::style::Line;
 use crate::render::term::text;
+use crate::render::value_change::Arrow;
 
 /// The place of a run in a sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -222,7 +223,7 @@ impl RunViewModel {
             operator: text::sanitize(&started.operator).into_owned(),
             resumed: started.resumed && !started.is_rollback,
             supersedes: started.supersedes,
-            changes: wording::changes_of(started, "→"),
+            changes: wording::changes_of(started, Arrow::Unicode),
         });
         for message in wording::ineligible_lines(&started.ineligible) {
             self.add_notice(Level::Warning, message.into());

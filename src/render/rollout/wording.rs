@@ -6,7 +6,7 @@ use super::change;
 use super::state_style::{self, StateStyle};
 use crate::core::model::pod::resize_errors::shorten_capacity_error;
 use crate::core::model::recommendation::steps::{Share, describe_uncovered};
-use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, Resources, format_values};
+use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, format_values};
 use crate::core::model::suggestion::keeping::owner_advice;
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::cause::Cause;
@@ -20,64 +20,36 @@ use crate::core::status::history::HistoryEntry;
 use crate::render::term::diagnostic::Diagnostic;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
+use crate::render::value_change::{Arrow, ValueChange};
 
 /// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
 /// arrow. `baselines` are the distinct values that the pods had before the run.
-pub fn changes(target: &ContainerResources, baselines: &[ContainerResources], arrow: &str) -> Vec<String> {
-    format_changes(target, baselines, |old, new| format!("{old} {arrow} {new}"))
+pub fn changes(target: &ContainerResources, baselines: &[ContainerResources]) -> Vec<String> {
+    format_changes(target, baselines, |change| change.long(Arrow::Unicode))
 }
 
 /// Like `changes`, but from the target back to the baselines.
-pub(crate) fn rollback_changes(
-    target: &ContainerResources,
-    baselines: &[ContainerResources],
-    arrow: &str,
-) -> Vec<String> {
-    format_changes(target, baselines, |old, new| format!("{new} {arrow} {old}"))
+pub(crate) fn rollback_changes(target: &ContainerResources, baselines: &[ContainerResources]) -> Vec<String> {
+    format_changes(target, baselines, |change| change.reversed().long(Arrow::Unicode))
 }
 
 /// The change that this process makes: forward, or in reverse for a rollback.
-pub(crate) fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
-    let describe = if started.is_rollback { rollback_changes } else { changes };
-    describe(&started.target, &started.baselines, arrow)
+pub(crate) fn changes_of(started: &Started, arrow: Arrow) -> Vec<String> {
+    format_changes(&started.target, &started.baselines, |change| {
+        if started.is_rollback { change.reversed() } else { change }.long(arrow)
+    })
 }
 
 fn format_changes(
     target: &ContainerResources,
     baselines: &[ContainerResources],
-    format_pair: impl Fn(&str, &str) -> String,
+    format: impl Fn(ValueChange) -> String,
 ) -> Vec<String> {
-    let line = |(name, resources): (&String, &Resources)| {
-        let old_resources = baselines.iter().filter_map(|baseline| baseline.get(name)).collect::<Vec<_>>();
-        let values = resources.present().map(|(key, value)| format_change(key, value, &old_resources, &format_pair));
+    let lines = target.iter().map(|(name, resources)| {
+        let values = change::of_container(name, resources, baselines).map(&format);
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
-    };
-    target.iter().map(line).collect()
-}
-
-/// Maximum distinct old values listed.
-const MAX_OLD_VALUES: usize = 3;
-
-fn format_change(
-    key: ResourceKey,
-    value: u64,
-    old_resources: &[&Resources],
-    format_pair: impl Fn(&str, &str) -> String,
-) -> String {
-    let mut old_values = Vec::new();
-    for old in old_resources.iter().map(|resources| resources.get(key)) {
-        if !old_values.contains(&old) {
-            old_values.push(old);
-        }
-    }
-    let new_text = key.display(value);
-    if old_values.iter().all(|old| *old == Some(value)) {
-        return format!("{key} {new_text}");
-    }
-    let listed = old_values.iter().take(MAX_OLD_VALUES).map(|old| old.map_or("none".to_owned(), |n| key.display(n)));
-    let more = if old_values.len() > MAX_OLD_VALUES { " or others" } else { "" };
-    let old_text = format!("{}{more}", listed.collect::<Vec<_>>().join(" or "));
-    format!("{key} {}", format_pair(&old_text, &new_text))
+    });
+    lines.collect()
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
@@ -194,23 +166,6 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     format!("{} now {verb} {}{suffix}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
 }
 
-/// One pod's change: `cpu 100m → 250m, memory limit 128Mi → 256Mi`.
-pub(crate) fn brief_change(before: &ContainerResources, after: &ContainerResources) -> String {
-    let value = |resources: Option<&Resources>, key: ResourceKey| {
-        resources.and_then(|resources| resources.get(key)).map_or_else(|| "none".to_owned(), |value| key.display(value))
-    };
-    let container = |(name, resources): (&String, &Resources)| {
-        let values = resources.present().map(|(key, _)| {
-            let (from, to) = (value(before.get(name), key), value(Some(resources), key));
-            let label = change::key_label(key);
-            if from == to { format!("{label} {to}") } else { format!("{label} {from} → {to}") }
-        });
-        let values = values.collect::<Vec<_>>().join(", ");
-        if after.len() == 1 { values } else { format!("{}: {values}", text::sanitize(name)) }
-    };
-    after.iter().map(container).collect::<Vec<_>>().join("; ")
-}
-
 /// `a CPU request of 250m and a memory limit of 256Mi`. With several containers, values are listed by key.
 pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
     let mut containers = resources.values();
@@ -311,7 +266,7 @@ pub(crate) fn final_notes(result: &RunResult) -> Vec<Diagnostic> {
         .chain(held)
         .chain(owner)
         .map(Diagnostic::warning)
-        .chain(result.check_time.iter().map(|note| Diagnostic::note(note.to_string())))
+        .chain(result.check_time.clone().map(Diagnostic::note))
         .collect()
 }
 
@@ -425,15 +380,15 @@ mod tests {
     fn a_change_lists_the_distinct_old_values(#[case] before: &[&str], #[case] want: &str) {
         let before = before.iter().map(|values| containers(&[("app", values)])).collect::<Vec<_>>();
         let target = containers(&[("app", "requests.cpu=250m,limits.memory=256Mi")]);
-        assert_eq!(changes(&target, &before, "→"), [want]);
+        assert_eq!(changes(&target, &before), [want]);
     }
 
     #[test]
     fn a_rollback_is_shown_in_reverse() {
         let before = ["requests.cpu=100m", "requests.cpu=150m"].map(|values| containers(&[("app", values)]));
         let target = containers(&[("app", "requests.cpu=250m")]);
-        assert_eq!(rollback_changes(&target, &before, "→"), ["app: requests.cpu 250m → 100m or 150m"]);
-        assert_eq!(rollback_changes(&target, std::slice::from_ref(&target), "→"), ["app: requests.cpu 250m"]);
+        assert_eq!(rollback_changes(&target, &before), ["app: requests.cpu 250m → 100m or 150m"]);
+        assert_eq!(rollback_changes(&target, std::slice::from_ref(&target)), ["app: requests.cpu 250m"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::rollout::event::Event;
 use crate::render::term::text;
+use crate::render::value_change::Arrow;
 
 /// Keeps a message near the 1 kB limit of `events.k8s.io`.
 const MAX_MESSAGE_WIDTH: usize = 900;
@@ -22,7 +23,7 @@ impl WorkloadEvent {
     pub(crate) fn of(event: &Event, operator: &str) -> Option<Self> {
         let (run, is_warning, reason, details) = match event {
             Event::Started(started) if !started.resumed => {
-                let changes = wording::changes_of(started, "->").join("; ");
+                let changes = wording::changes_of(started, Arrow::Ascii).join("; ");
                 (started.run, false, "RunStarted", format!("{changes} on {}", text::plural(started.eligible, "pod")))
             }
             Event::Result(result) => {

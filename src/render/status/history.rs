@@ -176,7 +176,7 @@ pub(crate) fn detail(
     page.field("steps", &started.policy.steps.to_string());
     page.gap();
     let changes = baselines.iter().flat_map(|(baseline, pods)| {
-        let changes = wording::changes(&started.target, std::slice::from_ref(baseline), "→");
+        let changes = wording::changes(&started.target, std::slice::from_ref(baseline));
         changes.into_iter().map(|change| format!("{change} ({})", text::plural(*pods, "pod")))
     });
     page.fields("change", &changes.collect::<Vec<_>>());

@@ -128,7 +128,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. } => "undone",
         _ => "values",
     };
-    page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
+    page.fields(label, &wording::changes(&started.target, &run.distinct_baselines()));
     page.field("state", &state(view, run));
     let (results, scope) = (status.checks(run), CheckScope::of_run(run));
     page.fields("checks", &checks::lines(results, &scope));
