@@ -13,7 +13,7 @@ use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::pipeline::control::ControlRequest;
 
-const FROM_HELP: &str = "With git: the cuts of the checked-out branch that are not merged";
+const FROM_HELP: &str = "With git: the decreases of the checked-out branch that are not merged";
 const FROM_DETAILS: &str = "They can be tried again without `allow`. A run that only raised values stays.";
 
 /// Undo the last change of a workload's requests and limits

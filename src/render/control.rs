@@ -72,7 +72,7 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
     {
         if change.by == Author::Release && !change.is_undone() {
             let date = change.since.map(|since| format!(" of {}", since.strftime("%Y-%m-%d %H:%M UTC")));
-            warnings.push(format!("a deploy{} has made this cut, without a run", date.unwrap_or_default()));
+            warnings.push(format!("a deploy{} has made this decrease, without a run", date.unwrap_or_default()));
         }
 
         let added = change.added_values();
@@ -127,7 +127,7 @@ pub(crate) fn prompt(
     let subject = match &run.started.task {
         RunTask::Undo { to_run: Some(number), .. } => format!("to {}", values_of_run(*number)),
         RunTask::Undo { of_run: Some(number), .. } => format!("run {number}"),
-        RunTask::Undo { of_run: None, .. } => "the cut by a deploy".to_owned(),
+        RunTask::Undo { of_run: None, .. } => "the decrease by a deploy".to_owned(),
         RunTask::Rollout | RunTask::Adoption { .. } => {
             format!("run {} (revision {})", run.started.run, run.started.revision)
         }
@@ -262,7 +262,7 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             (format!("{workload} is already rolled back, but its undo is not finished"), Vec::new())
         }
         ControlError::Overtaken { undo } => {
-            let cause = format!("a deploy has changed {workload} since its last run, and a cut stays");
+            let cause = format!("a deploy has changed {workload} since its last run, and a decrease stays");
             return (hint![cause, "; to undo that: ", (**undo).clone()], Vec::new());
         }
         ControlError::Blocked(obstacle) => return (obstacle_message(obstacle, workload), Vec::new()),

@@ -73,7 +73,7 @@ pub(crate) async fn fit_to_workload(
         return Ok(Fit::Ignored(refusal.hint("to change it anyway, pass the values with --set")));
     }
     let record = session.record(&workload).await.unwrap_or_else(|error| {
-        notices.push(format!("not checked for denied cuts: {error}").into());
+        notices.push(format!("not checked for denied decreases: {error}").into());
         Record::default()
     });
     let mut denied_cuts =

@@ -32,7 +32,7 @@ pub(crate) async fn cut_workloads(session: &Session, namespace: Option<&str>) ->
         match listed {
             // The role may be one for recorded runs alone.
             Err(error @ ClusterError::Forbidden { .. }) => {
-                session.warn(&[format!("cuts without a run are not checked: {error}")]);
+                session.warn(&[format!("decreases without a run are not checked: {error}")]);
             }
             listed => all.extend(listed?),
         }

@@ -20,10 +20,10 @@ pub struct GitArgs {
     /// With --from git: do not download charts or remote kustomize bases
     #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
     pub offline: bool,
-    /// With --from git: refuse the whole branch unless every cut can get a canary
+    /// With --from git: refuse the whole branch unless every decrease can get a canary
     ///
-    /// Nothing is changed if a workload is refused, is below its kapr.dev/min, or has a cut that a resize cannot test. For
-    /// cuts, this implies --require-history 1h. A rollout with --keep-going only skips such workloads.
+    /// Nothing is changed if a workload is refused, is below its kapr.dev/min, or has a decrease that a resize cannot test. For
+    /// decreases, this implies --require-history 1h. A rollout with --keep-going only skips such workloads.
     #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
     pub require_canary: bool,
 }

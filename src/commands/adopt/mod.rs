@@ -57,7 +57,7 @@ use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 
 const FILE_HELP: &str = "The workloads of these recommendations: a file, directory, URL or -";
 const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current \
-    checkout has a cut on a branch, or a value of `commit -f`, that is not validated.";
+    checkout has a decrease on a branch, or a value of `commit -f`, that is not validated.";
 const FROM_HELP: &str = "With git: the workloads whose requests or limits the checked-out branch changes";
 const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not \
     fetch, so let the merge check the commit, as `gh pr merge --match-head-commit` does.";

@@ -16,7 +16,7 @@ const LOOKBACK: Duration = Duration::from_secs(5);
 const COLLECTION_LAG: Duration = Duration::from_secs(1);
 const STEPS: &str = "10%,100%";
 
-const GOOD_INTRO: &str = "Only the two canary pods were throttled, and they have their old limit again. Now try 350m.";
+const GOOD_INTRO: &str = "Only the two resized pods were throttled, and they have their old limit again. Now try 350m.";
 const GOOD_VALUE: &str = "app=limits.cpu=350m";
 const EPILOGUE: &str = "The bad limit was measured, rolled back and denied. The good one has reached every pod, and no \
                         pod was restarted. On a real cluster, each measurement takes minutes.";

@@ -179,7 +179,7 @@ impl Scenario {
             intro: "The 11 pods use 200m of CPU each. A recommender suggests a limit of 120m, which is too low.",
             set_value: "app=limits.cpu=120m",
             expected_exit: Exit::RolledBack,
-            epilogue: "The throttling was above the threshold, far above the pods that were not resized, \
+            epilogue: "The throttling was higher than allowed, and far above that of the others, \
                        and seen in two non-overlapping windows, so the analysis failed. The revision is denied.",
             ..defaults
         };

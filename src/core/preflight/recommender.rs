@@ -286,7 +286,7 @@ self.workload.reference, format_values(&cuts)))
         *recommended = recommended.settings().filter(|setting| !cuts.has(setting)).collect();
         let reference = &self.workload.reference;
         let reason = format!("{}, because its VPA has less than a day of data", format_values(&cuts));
-        let hint = hint![format!("for its cuts, read the VPA again after {until:.0}")];
+        let hint = hint![format!("for its decreases, read the VPA again after {until:.0}")];
         if recommended.is_empty() {
             return Err(FitError { message: format!("{reference} does not get {reason}"), hint: Some(hint) });
         }

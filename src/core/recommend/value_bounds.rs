@@ -161,7 +161,7 @@ impl Sizing<'_> {
         let value = self.regressed.iter().find(|one| one.cut.slot.key == key)?;
         let old = value.cut.old?;
         let symptom = value.reason_to_raise(!key.is_limit() || self.follows_limit(demand))?.label();
-        let event = format!("{}, whose cut {}: {symptom}", value.cut.by, value.regression_verb());
+        let event = format!("{}, whose decrease {}: {symptom}", value.cut.by, value.regression_verb());
 
         let typical = if self.is_daemon_set && !key.is_limit() { demand.typical } else { None };
         // The symptom is then that of a busier pod, which raises nothing.
@@ -225,7 +225,7 @@ impl Sizing<'_> {
         let holds = holds.filter(|hold| hold.kind != HoldKind::RecentCut || self.has_short_history(demand));
         let mut kept = holds.map(|hold| Proposal::new(current, &hold.reason).by(Rule::PastRun)).collect::<Vec<_>>();
         if let Some(value) = self.regressed.iter().find(|one| one.cut.slot.key == key) {
-            let reason = format!("not lowered: its last cut {}", value.regression_verb());
+            let reason = format!("not lowered: its last decrease {}", value.regression_verb());
             kept.push(Proposal::new(current, reason).by(Rule::PastRun));
         }
         if self.usage.lacks_pods {

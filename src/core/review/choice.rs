@@ -171,7 +171,7 @@ impl CommitFacts<'_> {
         if !cuts.is_empty() && (restored.is_some() || git.is_deployed) {
             standing = standing.without(&cuts);
             left_out.push(format!(
-                "{} is the cut of a pull request that this branch lacks; merge it and pull",
+                "{} is the decrease of a pull request that this branch lacks; merge it and pull",
                 format_values(&cuts)
             ));
         }
@@ -229,7 +229,7 @@ mod tests {
     #[case::reverted_in_git("run 400", Some(1000), "committed", "NothingNeeded", "git has replaced them")]
     #[case::reverted_but_named("run 400", Some(1000), "committed, named", "LacksAll", "")]
     #[case::one_of_two_reverted("run 400, memory 500", Some(1000), "committed", "LacksOthers", "git has replaced them")]
-    #[case::unmerged_cut("branch 400", Some(1000), "deployed", "NothingNeeded", "the cut of a pull request")]
+    #[case::unmerged_cut("branch 400", Some(1000), "deployed", "NothingNeeded", "the decrease of a pull request")]
     #[case::cut_on_another_branch("branch 400", Some(1000), "", "LacksAll", "")]
     #[case::failed_and_never_committed("fail 400", Some(1000), "", "NothingNeeded", "")]
     #[case::failed_without_a_source("fail 400", None, "", "NothingNeeded", "")]

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use crate::core::analysis::measurement::figure::DisplayedFigure;
 use crate::core::analysis::measurement::unit::Unit;
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
 use crate::core::analysis::verdict::Verdict;
@@ -32,16 +33,23 @@ pub(crate) fn verdict_reason(measurement: &Measurement) -> Option<String> {
     }
 }
 
-/// `canary 0.81 (2 pods, 2 fail), control 0.02 (9 pods), threshold 0.25, unknown: 1 NoSeries`.
+/// `resized 0.81 (2 pods, 2 fail), others 0.02 (9 pods), allowed 0.25, unknown: 1 NoSeries`.
 pub(crate) fn values(measurement: &Measurement) -> String {
     let (mut parts, unit) = (Vec::new(), measurement.unit());
-    for (name, stats) in [("canary", &measurement.canary), ("control", &measurement.control)] {
+    for (name, stats) in [("resized", &measurement.canary), ("others", &measurement.control)] {
         if !stats.is_empty() {
             let failing = if stats.failing > 0 { format!(", {} fail", stats.failing) } else { String::new() };
-            parts.push(format!("{name} {} ({}{failing})", mean(stats, unit), text::plural(stats.pods, "pod")));
+            // The mean leaves out the pods without a value.
+            let pods = text::plural(stats.pods, "pod");
+            let measured = stats.measured();
+            let pods = if (1..stats.pods).contains(&measured) { format!("{measured} of {pods}") } else { pods };
+            parts.push(format!("{name} {} ({pods}{failing})", mean(stats, unit)));
         }
     }
-    parts.push(format!("threshold {}", unit.format(measurement.threshold)));
+    parts.push(format!(
+        "allowed {}",
+        unit.format(DisplayedFigure::from(measurement).decisive.allowed.unwrap_or(measurement.threshold))
+    ));
     let unknown = measurement.canary.unknown().map(|(state, n)| format!("{n} {state}")).collect::<Vec<_>>();
     if !unknown.is_empty() {
         parts.push(format!("unknown: {}", unknown.join(", ")));
@@ -49,14 +57,14 @@ pub(crate) fn values(measurement: &Measurement) -> String {
     parts.join(", ")
 }
 
-/// `latency: canary 495ms, control 25ms, before 24ms`. `None` if no canary pod was measured or idle.
+/// `latency: resized 495ms, others 25ms, before 24ms`. `None` if no canary pod was measured or idle.
 pub(crate) fn brief(measurement: &Measurement) -> Option<String> {
     let (unit, canary) = (measurement.unit(), &measurement.canary);
-    let others = [("control", measurement.control.mean), ("before", canary.baseline)];
+    let others = [("others", measurement.control.mean), ("before", canary.baseline)];
     let others = others.into_iter().filter_map(|(name, value)| Some(format!(", {name} {}", unit.format(value?))));
     let evaluator = text::sanitize(&measurement.evaluator);
     (canary.mean.is_some() || canary.states.contains_key("Idle"))
-        .then(|| format!("{evaluator}: canary {}{}", mean(canary, unit), others.collect::<String>()))
+        .then(|| format!("{evaluator}: resized {}{}", mean(canary, unit), others.collect::<String>()))
 }
 
 fn mean(stats: &GroupStats, unit: Unit) -> String {
@@ -64,12 +72,12 @@ fn mean(stats: &GroupStats, unit: Unit) -> String {
     measured.unwrap_or_else(|| if stats.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })
 }
 
-/// `web-abc 0.81, cutoff 0.25, before 0.02`.
+/// `web-abc 0.81, allowed 0.25, before 0.02`.
 pub(crate) fn pod(pod: &PodMeasurement, unit: Unit) -> String {
     let mut out =
         format!("{} {}", text::sanitize(&pod.sample.name), text::sanitize(&unit.format_state(&pod.sample.state)));
     if let Some(cutoff) = pod.cutoff {
-        let _ = write!(out, ", cutoff {}", unit.format(cutoff));
+        let _ = write!(out, ", allowed {}", unit.format(cutoff));
     }
     if let Some(baseline) = pod.baseline {
         let _ = write!(out, ", before {}", unit.format(baseline));

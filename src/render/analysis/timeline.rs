@@ -128,6 +128,7 @@ mod tests {
             pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", SampleState::NoSeries, Fails::Perhaps)],
             remarks: Vec::new(),
             severe: false,
+            basis: crate::core::analysis::measurement::figure::Basis::default(),
         };
         assert_eq!(
             measurement_lines(&measurement, Decimal::ONE),

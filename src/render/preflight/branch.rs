@@ -51,13 +51,13 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
         Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out_values(workload)],
         Objection::UnknownRevision(_) => vec![hint!["if it is one of this repository: ", shell("git fetch --tags")]],
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
-        Objection::UntestedCut(_) => vec!["take the cut out of the branch, or omit --require-canary".into()],
+        Objection::UntestedCut(_) => vec!["take the decrease out of the branch, or omit --require-canary".into()],
         Objection::Unmeasured(_) => vec![
             hint![
                 "to measure it, make Prometheus scrape its pods, undo the run, and roll the branch out again: ",
                 command("rollback", workload).reading_git()
             ],
-            "or take the cut out of the branch, or omit --require-canary".into(),
+            "or take the decrease out of the branch, or omit --require-canary".into(),
         ],
         Objection::NotHeldNow(_) => vec![command("status", workload).into()],
         // Their errors have hints of their own.

@@ -137,7 +137,7 @@ const fn summary(kind: NoteKind) -> Option<&'static str> {
         NoteKind::SlowStart => "on a busy node, a container may start slowly",
         NoteKind::PageCache => "page cache affects a memory value",
         NoteKind::HeapKeepsLimit => "a heap setting keeps the memory limit",
-        NoteKind::FailedCut => "a cut that failed or was overruled is not repeated; `denied` lists them",
+        NoteKind::FailedCut => "a decrease that failed or was overruled is not repeated; `denied` lists them",
         NoteKind::Unused => "idle or scaled to zero, so perhaps a standby",
         NoteKind::Injected => "an injector sets the values of a container",
         NoteKind::PodLevelRequest => "a container shares the pod-level request",

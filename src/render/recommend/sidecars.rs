@@ -36,7 +36,7 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
 
     let mut lines = Vec::new();
     for (workload, sidecar) in changed {
-        lines.push(line(view, &view.workload_name(workload), &lead(sidecar)));
+        lines.push(line(view, &view.workload_name(workload), lead(sidecar)));
         lines.extend(annotation_lines(sidecar).into_iter().map(Hint::from));
         if view.workloads.len() == 1 {
             lines.extend(reasons(&sidecar.container, |_| "").map(|(_, reason)| reason.into()));

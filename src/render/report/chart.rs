@@ -143,7 +143,7 @@ impl Chart {
             title,
             description,
             grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
-            threshold: (scale.y(threshold), format!("threshold {}", format_value(name, threshold))),
+            threshold: (scale.y(threshold), format!("allowed {}", format_value(name, threshold))),
             has_control: control.iter().any(Option::is_some),
             canary_lines: segments(&canary),
             control_lines: segments(&control),
@@ -200,19 +200,21 @@ pub(crate) fn step_label(run: &RunReport, step: usize) -> String {
 
 fn group_value(series: &EvaluatorMeasurements, stats: &GroupStats) -> String {
     match stats.mean {
-        _ if stats.is_empty() => "no pods".to_owned(),
-        Some(mean) => format!("{} ({})", format_value(&series.evaluator, mean), plural(stats.pods, "pod")),
+        _ if stats.is_empty() => "not compared".to_owned(),
+        Some(mean) => format!("{} ({})", format_value(&series.evaluator, mean), plural(stats.measured().max(1), "pod")),
         None if stats.states.contains_key("Idle") => "idle".to_owned(),
         None => "unknown".to_owned(),
     }
 }
 
 fn row(series: &EvaluatorMeasurements, measurement: &Measurement, step: String, format: Format) -> MeasurementRow {
+    // They fail a pod whatever its value is.
+    let kills = measurement.pods.iter().find_map(|pod| pod.oom_kills.as_ref()).map(ToString::to_string);
     MeasurementRow {
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        reason: measurement::verdict_reason(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
+        reason: measurement::verdict_reason(measurement).or(kills).map(|why| format.quote(&why)).unwrap_or_default(),
         canary: group_value(series, &measurement.canary),
         control: group_value(series, &measurement.control),
     }
@@ -223,7 +225,7 @@ fn alt_text(series: &EvaluatorMeasurements, title: &str) -> String {
     let failed =
         series.measurements.iter().filter(|(_, measurement)| measurement::verdict(measurement) == "Fail").count();
     format!(
-        "{title} in {}, {failed} failed. Last measurement: pods with the new values: {}; unchanged pods: {}; threshold: {}. The table below lists every measurement.",
+        "{title} in {}, {failed} failed. Last measurement: resized: {}; others: {}; allowed: {}. The table below lists every measurement.",
         plural(series.measurements.len(), "measurement"),
         group_value(series, &last.canary),
         group_value(series, &last.control),

@@ -138,7 +138,7 @@ fn write_measurements(out: &mut String, chart: &Chart, level: usize) {
         let verdict = format!("{}{reason}", row.verdict);
         [row.time.clone(), row.step.clone(), row.canary.clone(), row.control.clone(), verdict]
     });
-    write_table(out, &["Time (UTC)", "Step", "With new values", "Unchanged", "Verdict"], rows);
+    write_table(out, &["Time (UTC)", "Step", "Resized", "Others", "Verdict"], rows);
 }
 
 fn write_pods(out: &mut String, section: &Section) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::expected::AnalysisGroup;
+use crate::core::analysis::measurement::figure::Basis;
 use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome, PodMeasurement};
 use crate::core::analysis::usage::UsageHistory;
@@ -34,7 +35,12 @@ fn measurement(evaluator: &str, pod_name: &str, percent: u32, at_second: u64) ->
         state: SampleState::Measured(measured),
         at_least: None,
     };
-    let stats = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
+    let stats = |pods, percent| GroupStats {
+        pods,
+        mean: Some(Decimal::percent(percent)),
+        states: [("Measured".to_owned(), pods)].into(),
+        ..GroupStats::default()
+    };
     Measurement {
         evaluator: evaluator.to_owned(),
         at: record_fixtures::at(at_second),
@@ -54,6 +60,7 @@ fn measurement(evaluator: &str, pod_name: &str, percent: u32, at_second: u64) ->
         }],
         remarks: Vec::new(),
         severe: false,
+        basis: Basis::default(),
     }
 }
 

@@ -51,7 +51,7 @@ impl RunViewModel {
                 continue;
             };
             let cutoff =
-                pod.cutoff.map_or(String::new(), |cutoff| format!(" (cutoff {})", measurement.unit().format(cutoff)));
+                pod.cutoff.map_or(String::new(), |cutoff| format!(" (allowed {})", measurement.unit().format(cutoff)));
             let marker = match pod.fails {
                 Fails::Yes => format!("{} ", state_style::BAD),
                 Fails::Perhaps if measurement.shows_harm() => format!("{} ", state_style::WARNING),
@@ -73,7 +73,7 @@ impl RunViewModel {
 
     pub(crate) fn analysis_lines(&self, now: Timestamp) -> Vec<Line> {
         let figures = self.analysis.iter().map(|row| &row.figure);
-        let Some(resized) = figures.clone().map(|figure| figure.canary_pods).max() else { return Vec::new() };
+        let Some(resized) = figures.clone().map(|figure| figure.decisive.pods).max() else { return Vec::new() };
         let others = figures.clone().map(|figure| figure.control_pods).max().unwrap_or(0);
         let label_width = figures.map(|figure| text::width(&figure_label(figure))).max().unwrap_or(0);
 
@@ -104,21 +104,21 @@ pub(crate) struct AnalysisRow {
 
 impl AnalysisRow {
     pub(super) fn shows_harm(&self) -> bool {
-        self.judged.as_ref().map_or(self.figure.is_suspect, |measurement| measurement.shows_harm())
+        self.judged.as_ref().map_or(self.figure.decisive.is_suspect, |measurement| measurement.shows_harm())
     }
 
     fn line(&self, titles: &[String; 4], has_control: bool) -> Line {
         let Self { figure, judged } = self;
         let unit = Unit::of(&figure.evaluator);
-        let reference = if has_control { figure.control } else { figure.baseline };
+        let reference = if has_control { figure.control } else { figure.decisive.before };
         let no_value = if figure.lacks_load { "little load" } else { "no data" };
-        let resized = figure.canary.map_or_else(|| no_value.to_owned(), |value| unit.format(value));
-        let [reference, allowed] =
-            [reference, figure.cutoff].map(|value| value.map_or_else(|| "-".to_owned(), |value| unit.format(value)));
+        let resized = figure.decisive.value.map_or_else(|| no_value.to_owned(), |value| unit.format(value));
+        let [reference, allowed] = [reference, figure.decisive.allowed]
+            .map(|value| value.map_or_else(|| "-".to_owned(), |value| unit.format(value)));
 
         let (symbol, style) = match judged {
             Some(measurement) => verdict_style(measurement),
-            None if figure.is_suspect => (state_style::WARNING, TextStyle::Attention),
+            None if figure.decisive.is_suspect => (state_style::WARNING, TextStyle::Attention),
             None => (" ", TextStyle::Plain),
         };
         let mut line = Line::new().with(style, symbol);
@@ -126,6 +126,9 @@ impl AnalysisRow {
             line.add(TextStyle::Plain, format!(" {} ", text::pad(cell, title.len())));
         }
 
+        if figure.decisive.pods < figure.canary_pods {
+            line.add(TextStyle::Faint, format!(" {} of {} pods", figure.decisive.pods, figure.canary_pods));
+        }
         if let Some(judged) = judged {
             let why = measurement::verdict_reason(judged).map_or(String::new(), |why| format!(": {why}"));
             line.add(style, format!(" {}{why}", measurement::verdict(judged)));
@@ -151,13 +154,13 @@ fn figure_label(figure: &DisplayedFigure) -> String {
 pub(super) fn figure_text(figure: &DisplayedFigure) -> Option<String> {
     let unit = Unit::of(&figure.evaluator);
     let others = figure.control.map(|value| format!("others {}, ", unit.format(value)));
-    let before = figure.baseline.map(|value| format!("before {}, ", unit.format(value)));
+    let before = figure.decisive.before.map(|value| format!("before {}, ", unit.format(value)));
     let reference = others.or(before).unwrap_or_default();
     Some(format!(
         "{} {} ({reference}allowed {})",
         figure_label(figure),
-        unit.format(figure.canary?),
-        unit.format(figure.cutoff?)
+        unit.format(figure.decisive.value?),
+        unit.format(figure.decisive.allowed?)
     ))
 }
 

@@ -93,7 +93,7 @@ pub(super) const RULES: Section = Section {
             "The minimum or the ratio of a LimitRange allows no lower value.",
         ],
         SmallCut as "small-cut" => [
-            "`small cut`",
+            "`small decrease`",
             "The decrease is too small to be worth a review, or the value is already the lowest that kapr \
              recommends.",
         ],

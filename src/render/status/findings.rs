@@ -105,7 +105,7 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
 fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
     let is_guess = status.troubles.iter().all(|trouble| trouble.kind.reached_limit().is_none());
     let heading = match remedy {
-        Remedy::UndoCut(_) => "To undo the cut".to_owned(),
+        Remedy::UndoCut(_) => "To undo the decrease".to_owned(),
         Remedy::RaiseLimit(_) if is_guess => "If its CPU limit makes it too slow for the probe, raise that".to_owned(),
         Remedy::RaiseInTemplate(change) if is_guess => {
             format!("If its CPU limit makes it too slow for the probe, {change}")

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use self::baseline::Baseline;
 use self::decimal::Decimal;
 use self::expected::{AnalysisGroup, ExpectedPods};
+use self::figure::Basis;
 use self::gate::ServerTiming;
 use self::sample::{PodSample, SampleClass, SampleState};
 use self::unit::Unit;
@@ -25,7 +26,7 @@ use self::window::{SeriesIndex, Window};
 use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_samples};
 use super::policy::AnalysisPolicy;
 use super::series::QueryResult;
-use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
+use super::verdict::{AggregationRule, InconclusiveReason, Verdict, basis, judge};
 use crate::core::analysis::caveat::Remark;
 use crate::core::analysis::evaluator::WindowKind;
 use crate::core::analysis::verdict::blame;
@@ -63,6 +64,9 @@ pub struct Measurement {
     /// The verdict is a failure for severe harm, and the pods have the cutoffs of that rule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub severe: bool,
+    /// For the live view. Not recorded.
+    #[serde(skip)]
+    pub basis: Basis,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -152,6 +156,11 @@ impl GroupStats {
         Self { pods, states, mean, baseline: Decimal::mean(baseline.filter_map(value)), was_idle, failing: 0 }
     }
 
+    /// The number of pods that have a value.
+    pub(crate) fn measured(&self) -> usize {
+        self.states.get("Measured").copied().unwrap_or(0)
+    }
+
     /// Counts of pods that lack an expected value, by state.
     pub fn unknown(&self) -> impl Iterator<Item = (&str, usize)> {
         const KNOWN: [&str; 4] = ["Measured", "Idle", "NotApplicable", "Gone"];
@@ -231,6 +240,7 @@ impl Measurement {
             pods,
             remarks,
             severe,
+            basis: basis(rule, &comparison).with_sign_of(&rules),
         }
     }
 
@@ -254,6 +264,7 @@ impl Measurement {
             pods: Vec::new(),
             remarks: Vec::new(),
             severe: false,
+            basis: Basis::default(),
         }
     }
 
@@ -263,6 +274,7 @@ impl Measurement {
         truncated.pods.truncate(MAX_RECORDED_PODS);
         truncated.canary.was_idle = false;
         truncated.control.was_idle = false;
+        truncated.basis = Basis::default();
         truncated
     }
 
@@ -302,6 +314,13 @@ impl Measurement {
             MeasurementOutcome::Judged(verdict) => Some(verdict),
             MeasurementOutcome::Error { .. } => None,
         }
+    }
+}
+
+impl Basis {
+    fn with_sign_of(self, rules: &EvaluatorRules) -> Self {
+        let Self::Mean { allowed, is_suspect } = self else { return self };
+        Self::Mean { allowed: negate_if_below(allowed, rules), is_suspect }
     }
 }
 

@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::analysis::evaluator::BaselineAt;
+use crate::core::analysis::measurement::figure::Basis;
 use crate::core::analysis::measurement::gate::{ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{GroupStats, Measurement, MeasurementOutcome};
 use crate::core::analysis::policy::OnInconclusive;
@@ -74,6 +75,7 @@ fn measurement_at(evaluator: &dyn Evaluator, second: i64, outcome: MeasurementOu
         pods: Vec::new(),
         remarks: Vec::new(),
         severe: false,
+        basis: Basis::default(),
     }
 }
 
@@ -213,7 +215,7 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
         second += SCRAPE_INTERVAL;
     }
     assert_eq!(second, GATE_OPENS + TIMEOUT);
-    let why = "1 of 2 canary pods have no data, which could change the result".to_owned();
+    let why = "1 of 2 resized pods have no data, which could change the result".to_owned();
     assert_eq!(
         harness.decides(second),
         AnalysisDecision::Inconclusive { evaluator: "cpu-throttling".into(), why, action }

@@ -37,4 +37,4 @@ pub(crate) fn shows_shortage(policy: &AnalysisPolicy, measurement: &Measurement)
 
 /// Why a measurement that nothing ties to the values is inconclusive.
 pub(crate) const UNKNOWN_CAUSE: &str =
-    "it measured harm, but no control group, throttling or pressure ties it to the values, so the cause is unknown";
+    "it measured harm, but no other pod, throttling or pressure ties it to the values, so the cause is unknown";

@@ -35,7 +35,7 @@ pub(crate) fn evidence(state: &AnalysisState) -> impl Iterator<Item = String> {
     })
 }
 
-/// `web-1 0.40 (cutoff 0.04); control group 0.00`. `None` without pods.
+/// `web-1 0.40 (allowed 0.04); others 0.00`. `None` without pods.
 fn values<'a>(measurement: &Measurement, pods: impl Iterator<Item = &'a PodMeasurement>) -> Option<String> {
     let unit = measurement.unit();
     let describe = |pod: &PodMeasurement| {
@@ -43,7 +43,7 @@ fn values<'a>(measurement: &Measurement, pods: impl Iterator<Item = &'a PodMeasu
         match (&pod.oom_kills, pod.cutoff) {
             (Some(kills), _) => format!("{name} ({kills})"),
             _ if pod.capped => format!("{name} {value} (uses all of its new limit)"),
-            (None, Some(cutoff)) => format!("{name} {value} (cutoff {})", unit.format(cutoff)),
+            (None, Some(cutoff)) => format!("{name} {value} (allowed {})", unit.format(cutoff)),
             (None, None) => format!("{name} {value}"),
         }
     };
@@ -51,7 +51,7 @@ fn values<'a>(measurement: &Measurement, pods: impl Iterator<Item = &'a PodMeasu
     if let Some(surplus) = listed.get_mut(MAX_LISTED_PODS) {
         "…".clone_into(surplus);
     }
-    let control = measurement.control.mean.map(|mean| format!("; control group {}", unit.format(mean)));
-    let baseline = measurement.canary.baseline.map(|mean| format!("; before the run {}", unit.format(mean)));
+    let control = measurement.control.mean.map(|mean| format!("; others {}", unit.format(mean)));
+    let baseline = measurement.canary.baseline.map(|mean| format!("; before {}", unit.format(mean)));
     (!listed.is_empty()).then(|| listed.join(", ") + &control.or(baseline).unwrap_or_default())
 }

@@ -20,6 +20,7 @@ use super::http::MIN_REQUESTS;
 use super::policy::Aggregation;
 use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::expected::AnalysisGroup;
+use crate::core::analysis::measurement::figure::Basis;
 use crate::core::analysis::measurement::sample::{SampleClass, SampleState};
 
 /// The result of a measurement. A failed query is an error, not a verdict.
@@ -72,34 +73,38 @@ pub enum InconclusiveReason {
 impl fmt::Display for InconclusiveReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NothingLeft => f.write_str("no canary pod is left to measure"),
+            Self::NothingLeft => f.write_str("no resized pod is left to measure"),
             Self::Unknown { unknown, expected } => {
-                write!(f, "{unknown} of {expected} canary pods have no data, which could change the result")
+                write!(f, "{unknown} of {expected} resized pods have no data, which could change the result")
             }
             Self::TooFewKnown { known, expected } => {
-                write!(f, "only {known} of {expected} canary pods have data; 80 % are required")
+                write!(f, "only {known} of {expected} resized pods have data; 80 % are required")
             }
             Self::NoLoad { idle, expected, busy_control } => {
-                write!(f, "{idle} of {expected} canary pods were idle{}", uneven_load_hint(*busy_control))
+                write!(f, "{idle} of {expected} resized pods were idle{}", uneven_load_hint(*busy_control))
             }
             Self::TooFewRequests { pods, expected, busy_control } => {
                 write!(
                     f,
-                    "{pods} of {expected} canary pods served fewer than {MIN_REQUESTS} requests{}",
+                    "{pods} of {expected} resized pods served fewer than {MIN_REQUESTS} requests{}",
                     uneven_load_hint(*busy_control)
                 )
             }
             Self::NotSignificant { pods } => {
-                write!(f, "{} above the cutoff, but with too few requests to rule out chance", canary_pods_are(*pods))
+                write!(
+                    f,
+                    "{} above what is allowed, but with too few requests to rule out chance",
+                    canary_pods_are(*pods)
+                )
             }
             Self::NoControl { pods } => {
-                write!(f, "{} above the cutoff, and no control group rules out another cause", canary_pods_are(*pods))
+                write!(f, "{} above what is allowed, and no other pod rules out another cause", canary_pods_are(*pods))
             }
             Self::NodeContended => {
-                f.write_str("CPU usage fell sharply in both canary and control pods: node contention or lower load")
+                f.write_str("CPU usage fell sharply in the resized pods and the others: node contention or lower load")
             }
             Self::ControlAlsoRose => {
-                f.write_str("the control group rose above the threshold too: the resize may not be the cause")
+                f.write_str("the others rose above what is allowed too: the resize may not be the cause")
             }
             Self::PartialResult => f.write_str("the result from Prometheus may be partial"),
         }
@@ -107,7 +112,7 @@ impl fmt::Display for InconclusiveReason {
 }
 
 fn canary_pods_are(count: usize) -> String {
-    format!("{count} canary {}", if count == 1 { "pod is" } else { "pods are" })
+    format!("{count} resized {}", if count == 1 { "pod is" } else { "pods are" })
 }
 
 /// How to continue if only the control group has load, as with a leader or long-lived connections.
@@ -116,7 +121,7 @@ fn uneven_load_hint(busy_control: usize) -> String {
         return String::new();
     }
     format!(
-        " while {busy_control} control {} load: send traffic to the canary pods and resume, or continue to a larger step with \
+        " while {busy_control} other {} load: send traffic to the resized pods and resume, or continue to a larger step with \
          resume --skip-analysis",
         if busy_control == 1 { "pod had" } else { "pods had" }
     )
@@ -163,6 +168,25 @@ fn aggregate(rule: AggregationRule, comparison: &Comparison<'_>) -> Fails {
     }
 }
 
+/// What [`aggregate`] goes by.
+pub(crate) fn basis(rule: AggregationRule, comparison: &Comparison<'_>) -> Basis {
+    match rule.aggregation {
+        Aggregation::AnyPod => Basis::WorstPod,
+        Aggregation::PercentageOfPods => Basis::PodAfter(comparison.judged.len() * usize::from(rule.percent) / 100),
+        Aggregation::Average => {
+            let allowed = comparison.cutoff(mean_baseline(&comparison.judged));
+            let mean = Decimal::mean(comparison.judged.iter().filter_map(|pod| pod.sample.state.value()));
+            Basis::Mean { allowed, is_suspect: mean > Some(allowed) }
+        }
+    }
+}
+
+/// That of the measured pods. `None` unless each has one.
+fn mean_baseline(judged: &[JudgedPod<'_>]) -> Option<Decimal> {
+    let measured = judged.iter().filter(|pod| pod.sample.state.measured().is_some());
+    measured.map(|pod| Some(pod.baseline?.value)).collect::<Option<Vec<_>>>().and_then(Decimal::mean)
+}
+
 /// Whether more than `percent` of the pods fail. Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
 fn more_than_percent_fail(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
     let allowed_times_100 = judged.len() * percent;
@@ -186,9 +210,7 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     if measured.is_empty() {
         return if unknown.is_empty() { Fails::No } else { Fails::Perhaps };
     }
-    let baselines =
-        judged.iter().filter(|pod| pod.sample.state.measured().is_some()).map(|pod| Some(pod.baseline?.value));
-    let baseline = baselines.collect::<Option<Vec<_>>>().and_then(Decimal::mean);
+    let baseline = mean_baseline(judged);
     if comparison.is_saturated(baseline) {
         return judge_usage(comparison, unknown.len());
     }

@@ -180,9 +180,9 @@ impl Objection {
             Self::Unreadable(reason) => format!("its source cannot be read: {reason}"),
             Self::Unvalidated(unvalidated) => unvalidated.to_string(),
             Self::BelowPin(violations) => violations.join("; "),
-            Self::UnknownRevision(name) => format!("revision {name} may have a cut, and this clone lacks it"),
+            Self::UnknownRevision(name) => format!("revision {name} may have a decrease, and this clone lacks it"),
             Self::Unmeasured(values) => describe_without_data(values),
-            Self::UntestedCut(cut) => format!("a cut cannot be tested: {cut}"),
+            Self::UntestedCut(cut) => format!("a decrease cannot be tested: {cut}"),
             Self::NotOnBranch { run, values } => {
                 format!("the branch lacks validated values of run {run} ({})", format_values(values))
             }

@@ -141,6 +141,7 @@ mod tests {
 
     use super::*;
     use crate::core::analysis::measurement::GroupStats;
+    use crate::core::analysis::measurement::figure::Basis;
     use crate::core::testing;
 
     fn step(evaluator: &str, remarks: Vec<Remark>) -> StepRecord {
@@ -156,6 +157,7 @@ mod tests {
             pods: Vec::new(),
             remarks,
             severe: false,
+            basis: Basis::default(),
         };
         let started = measurement.at;
         let measurements = vec![measurement];

@@ -319,7 +319,7 @@ impl Rollout {
         let since = *self.no_pods_since.get_or_insert(observation.connected_now);
         let timed_out = out.deadlines.has_elapsed(since, self.no_pods_timeout());
         if timed_out {
-            let message = if is_unreachable { "the node of every canary pod is not ready" } else { "" };
+            let message = if is_unreachable { "the node of every resized pod is not ready" } else { "" };
             self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
         }
         Progress::changed_if(timed_out)

@@ -93,8 +93,8 @@ impl Hold {
     pub(crate) fn event(&self, key: ResourceKey) -> String {
         let run = self.run.number;
         let cut = match self.run.author() {
-            Author::Run(_) => format!("the cut to {} in run {run}", key.display(self.amount)),
-            Author::Release => format!("the cut to {} by a deploy", key.display(self.amount)),
+            Author::Run(_) => format!("the decrease to {} in run {run}", key.display(self.amount)),
+            Author::Release => format!("the decrease to {} by a deploy", key.display(self.amount)),
         };
         match self.cause {
             HoldCause::DeniedCut => format!("{cut} was denied"),
