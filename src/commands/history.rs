@@ -71,7 +71,7 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
         }
         (Some(_), Some(entry)) => {
             let columns = if wide { usize::MAX } else { columns };
-            history::detail(&reference, entry, &record, columns, now)
+            history::detail(&reference, entry, &record, wide, columns, now)
         }
         (None, Some(_)) => session.output.apply_no_headers(history::table(&entries, wide, columns, now)),
     };

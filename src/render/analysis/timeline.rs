@@ -1,6 +1,7 @@
 //! A run's measurements over time: each verdict, and a bar with its cutoff for each recorded pod.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::measurement;
 use crate::core::analysis::measurement::decimal::Decimal;
@@ -12,8 +13,8 @@ use crate::render::term::text;
 /// In terminal cells.
 const BAR_WIDTH: usize = 20;
 
-/// Lines for every analyzed step; empty without an analysis.
-pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
+/// Lines for every analyzed step; empty without an analysis. `wide` adds the queries.
+pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord], wide: bool) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
@@ -25,10 +26,10 @@ pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
             // Use one scale per evaluator, so that bars are comparable over time.
             let pods = measurements().flat_map(|measurement| &measurement.pods);
             let max_value = pods.filter_map(|pod| pod.sample.state.value()).fold(Decimal::ONE, Decimal::max);
-            let (window, threshold) =
-                (humantime::format_duration(first.lookback), first.unit().format(first.threshold));
-            out.push(format!("{share}: {}, windows of {window}, threshold {threshold}", text::sanitize(evaluator)));
-            if !query.is_empty() {
+            let window = if wide { first.lookback } else { Duration::from_secs(first.lookback.as_secs()) };
+            let window = humantime::format_duration(window);
+            out.push(format!("{share}: {}, windows of {window}", text::sanitize(evaluator)));
+            if wide && !query.is_empty() {
                 out.push(format!("  {}", text::sanitize(query)));
             }
             out.extend(measurements().flat_map(|measurement| measurement_lines(measurement, max_value)));
@@ -38,7 +39,7 @@ pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
 }
 
 fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<String> {
-    let mut out = vec![format!("  {}  {}", text::time(measurement.at), measurement::summary(measurement))];
+    let mut out = vec![format!("  {}  {}", measurement.at.strftime("%H:%M:%SZ"), measurement::summary(measurement))];
     out.extend(measurement.pods.iter().map(|pod| {
         let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
         format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod, measurement.unit()))
@@ -77,6 +78,7 @@ mod tests {
 
     use super::*;
     use crate::core::analysis::measurement::expected::AnalysisGroup;
+    use crate::core::analysis::measurement::figure::Basis;
     use crate::core::analysis::measurement::sample::{PodSample, SampleState, SampleValue};
     use crate::core::analysis::measurement::{GroupStats, MeasurementOutcome};
     use crate::core::analysis::verdict::Verdict;
@@ -128,14 +130,14 @@ mod tests {
             pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", SampleState::NoSeries, Fails::Perhaps)],
             remarks: Vec::new(),
             severe: false,
-            basis: crate::core::analysis::measurement::figure::Basis::default(),
+            basis: Basis::default(),
         };
         assert_eq!(
             measurement_lines(&measurement, Decimal::ONE),
             [
-                "  1970-01-01T00:00:00Z  Fail; canary 40% (3 pods, 1 fail), threshold 25%",
-                "  █████┃██············ ✖ web-a 40%, cutoff 25%",
-                "  ?????┃??????????????   web-b no series in Prometheus, cutoff 25%",
+                "  00:00:00Z  Fail; resized 40% (3 pods, 1 fail), allowed 25%",
+                "  █████┃██············ ✖ web-a 40%, allowed 25%",
+                "  ?????┃??????????????   web-b no series in Prometheus, allowed 25%",
                 "                         1 more pod measured but not recorded",
             ]
         );

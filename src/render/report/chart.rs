@@ -256,7 +256,7 @@ pub(crate) fn bars(run_report: &RunReport) -> Vec<Bar> {
     let (from, to) = (run.at, run_report.until);
     let mut bars = Vec::new();
     let mut y = 0;
-    for step in &run.steps {
+    for step in run.nonempty_steps() {
         // The timeline has no margin, and a phase that never ended extends to its end.
         let x = |at: Option<Timestamp>| x_position(at.unwrap_or(to), [from, to], 0);
         let (start_x, at_target_x) = (x(Some(step.started)), x(step.at_target));

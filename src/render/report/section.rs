@@ -17,6 +17,7 @@ use crate::core::status::report::{
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::checks;
+use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::rollout::wording::{outcome_label, preempted_summary};
 use crate::render::term::text::{age, plural, sanitize};
 use crate::render::usage::charts;
@@ -275,9 +276,10 @@ fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'st
     metadata.extend(run.started.reason.as_deref().map(|reason| ("Reason", format.quote(reason))));
     metadata.push(("Values from", format.quote(&run.started.origin)));
     metadata.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
-    let planned_steps = run.started.policy.steps.shares().len();
-    if run.steps.len() < planned_steps {
-        metadata.push(("Steps", format!("{} of {planned_steps} started", run.steps.len())));
+    let planned_steps = ShownSteps::planned(run.started.policy.steps.shares(), run.started.eligible).count();
+    let started_steps = run.nonempty_steps().count();
+    if started_steps < planned_steps {
+        metadata.push(("Steps", format!("{started_steps} of {planned_steps} started")));
     }
     metadata
 }

@@ -16,6 +16,7 @@ use crate::core::status::report::{
     RunReport, TargetValue, UnknownEffect,
 };
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::shown_steps::ShownSteps;
 use crate::render::term::text::{self, join_with_and, plural};
 
 /// A sentence and its optional command.
@@ -132,10 +133,11 @@ impl Format {
     pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, entry) = (self.name(run_report), &run_report.history_entry);
         let run = &entry.summary;
-        let passed_steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
+        let passed_steps = run.nonempty_steps().filter(|step| step.passed.is_some()).count();
         let reserved = |change| self.reserved(run_report, change);
         let is_rollback_requested = matches!(entry.cause(), Some(Cause::Requested { .. }));
-        let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
+        let planned_steps = ShownSteps::planned(run.started.policy.steps.shares(), run.started.eligible).count();
+        let progress = format!("{passed_steps} of {} passed", plural(planned_steps.max(passed_steps), "step"));
         let author = entry.undone_author().or(entry.finishes_undo_of);
         let by = author.map(|author| format!(" by {author}")).unwrap_or_default();
 

@@ -130,20 +130,17 @@ fn reason(entry: &HistoryEntry) -> Option<String> {
     of_return.or(of_rollback).or(of_adoption).or_else(|| entry.summary.started.reason.clone())
 }
 
-/// The details of one run.
+/// The details of one run, beginning with why it has ended. Only `wide` output has its revision and its queries.
 pub(crate) fn detail(
     workload: &WorkloadRef,
     entry: &HistoryEntry,
     record: &Record,
+    wide: bool,
     line_width: usize,
     now: Timestamp,
 ) -> String {
     let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, .. } = &entry.summary;
     let mut page = Page::new(line_width);
-    page.field("namespace", &text::sanitize(&workload.namespace));
-    page.field("workload", &text::sanitize(&workload.to_string()));
-    page.field("run", &started.run.to_string());
-    page.field("revision", started.revision.full());
     let validated = if entry.is_rolled_back_after_validation() { ", after every step had passed" } else { "" };
     page.field("outcome", &format!("{}{validated}", wording::outcome_label(entry)));
     if let Some(cause) = entry.cause() {
@@ -155,6 +152,10 @@ pub(crate) fn detail(
     }
     page.field("denied", &denied_label(record.denial(&started.revision), started.run));
     page.gap();
+    page.field("namespace", &text::sanitize(&workload.namespace));
+    page.field("workload", &text::sanitize(&workload.to_string()));
+    page.field("run", &started.run.to_string());
+    page.messages("revision", wide.then(|| started.revision.full()));
     if let Some(author) = entry.undone_author() {
         page.field("changed by", &author.to_string());
     }
@@ -162,7 +163,7 @@ pub(crate) fn detail(
     let takeovers =
         takeovers.iter().map(|takeover| format!("{}, {}", text::sanitize(&takeover.by), text::time(takeover.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
-    page.field("reason", &reason(entry).as_deref().map_or("none given".into(), text::sanitize));
+    page.messages("reason", reason(entry));
     page.field("origin", &text::sanitize(&started.origin));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
@@ -184,8 +185,8 @@ pub(crate) fn detail(
         page.field("change", &format!("no pod was selected; target {}", wording::values(&started.target)));
     }
     page.gap();
-    page.fields("took", &steps.iter().map(|step| step_summary(entry, step)).collect::<Vec<_>>());
-    let samples = timeline::lines(started, steps);
+    page.fields("took", &entry.summary.nonempty_steps().map(|step| step_summary(entry, step)).collect::<Vec<_>>());
+    let samples = timeline::lines(started, steps, wide);
     if !samples.is_empty() {
         page.gap();
         page.fields("analysis", &samples);

@@ -57,6 +57,16 @@ pub struct RunSummary {
 }
 
 impl RunSummary {
+    /// Without those that have passed at once, because they added no pod.
+    pub(crate) fn nonempty_steps(&self) -> impl Iterator<Item = &StepRecord> {
+        let mut covered = 0;
+        self.steps.iter().filter(move |step| {
+            let adds_pods = step.pods > covered;
+            covered = covered.max(step.pods);
+            adds_pods || step.passed.is_none() || !step.measurements.is_empty()
+        })
+    }
+
     /// Whether every step has passed, and nothing has undone that.
     pub(crate) const fn is_validated(&self) -> bool {
         self.keeps_validation || self.outcome.is_validated()

@@ -326,7 +326,8 @@ fn analysis_gaps(history_entry: &HistoryEntry, series: &[EvaluatorMeasurements])
     if run.started.policy.analysis.evaluators.is_empty() {
         gaps.push(ObservationGap::NothingMeasured);
     } else {
-        let unmeasured = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
+        let unmeasured =
+            run.nonempty_steps().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
         gaps.extend((unmeasured > 0).then_some(ObservationGap::StepsNotMeasured(unmeasured)));
     }
     gaps.extend(series.iter().flat_map(measurement_gaps));
