@@ -5,7 +5,7 @@ use crate::core::model::suggestion::{Purpose, Suggestion, Verb};
 pub(crate) fn command_label(command: &Suggestion) -> &'static str {
     match command.purpose {
         Purpose::OfVerb | Purpose::DeployFile => label_of_verb(command),
-        Purpose::IfCommitted => "undo in git",
+        Purpose::IfCommitted => "if committed",
         Purpose::Retry => "to try again",
         Purpose::FinishUndo => "to finish it",
         Purpose::FollowUp => "in a day",

@@ -9,7 +9,7 @@
 
 use super::term::style::{Line, TextStyle};
 use super::term::text::{sanitize, shell_quote};
-use crate::core::model::suggestion::{BranchArgs, Hint, Program, Suggestion};
+use crate::core::model::suggestion::{BranchArgs, Hint, Program, Purpose, Suggestion};
 
 /// The label of [`ConnectionFlags::without_git`].
 pub(crate) const WITHOUT_GIT: &str = "without git";
@@ -83,6 +83,12 @@ impl ConnectionFlags {
     /// The alternative to a suggested `commit`, if that cannot run here.
     pub(crate) fn without_git(&self, commit: &Suggestion) -> Option<Suggestion> {
         if self.lacks_repository { commit.without_git() } else { None }
+    }
+
+    /// Whether a person is shown the command. Git can have rolled-back values only if a tool deploys the workload from
+    /// it, or if the user works in a repository.
+    pub(crate) fn is_useful(&self, command: &Suggestion) -> bool {
+        command.purpose != Purpose::IfCommitted || !self.lacks_repository || command.is_managed()
     }
 
     /// Like [`Suggestion::merge`], unless that would lose the Helm upgrade that stands in for a `commit`.

@@ -142,13 +142,6 @@ pub(crate) fn prompt(
         run.awaited_approval().filter(|_| action == ControlAction::Resume).and_then(|step| next_step(run, step));
     Prompt::new(title)
         .fields("change", resource_changes(action, run))
-        .fields(
-            "goes down",
-            Some(lowered_by_rollback(run))
-                .filter(|values| action.restores(run) && !values.is_empty())
-                .as_ref()
-                .map(format_values),
-        )
         .fields("unchanged", run.started.kept.iter().map(|kept| format!("{}: {}", kept.slot.container, kept.slot.key)))
         .field("pods", pods)
         .fields("template", template.map(template_note))
@@ -320,10 +313,7 @@ mod tests {
 
     #[rstest]
     #[case(ControlAction::Resume, "change: app: requests.cpu 10m → 250m; pods: 5 (2 already started).")]
-    #[case(
-        ControlAction::RollBack,
-        "change: app: requests.cpu 250m → 10m; goes down: app: requests.cpu 10m; pods: 2, all at once."
-    )]
+    #[case(ControlAction::RollBack, "change: app: requests.cpu 250m → 10m; pods: 2, all at once.")]
     #[case(ControlAction::Abort, "pods: 2 of 5 pods keep their current values, and no other pod is resized.")]
     fn the_prompt_describes_the_effect(#[case] action: ControlAction, #[case] want: &str) {
         assert_eq!(effect(action, &record(Vec::new()).run.unwrap()), want);

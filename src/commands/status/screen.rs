@@ -16,6 +16,8 @@ use crate::render::term::text::plural;
 /// The verdicts of more workloads are only counted, unless they need attention.
 const MAX_QUIET_VERDICTS: usize = 3;
 
+/// Further ones are only counted if the list does not fit the screen.
+const MAX_UNFINISHED_RUNS: usize = 5;
 /// After more lines than this, the first rows have left a screen of 24.
 const MAX_LINES_ABOVE_TOTAL: usize = 16;
 
@@ -34,12 +36,19 @@ impl Listing {
 
     fn only_trouble(&self, overview: &Overview, args: &StatusArgs, session: &Session, columns: usize) -> String {
         let mut hidden = plural(overview.rows.len() - overview.in_trouble().count(), "other workload");
-        let open_runs = self.runs.iter().filter(|row| row.needs_action()).count();
-        if open_runs > 0 {
-            hidden = format!("{hidden}, and {} to act on", plural(open_runs, "run"));
+        let unfinished =
+            self.runs.iter().filter(|row| row.is_unfinished()).take(MAX_UNFINISHED_RUNS).collect::<Vec<_>>();
+        let other_runs = self.runs.iter().filter(|row| row.needs_action()).count().saturating_sub(unfinished.len());
+        if other_runs > 0 {
+            hidden = format!("{hidden}, and {} to act on", plural(other_runs, "run"));
         }
 
-        let problems = overview.problems(args.selection.shows_namespaces(), columns);
+        let all_namespaces = args.selection.shows_namespaces();
+        let mut problems = overview.problems(all_namespaces, columns);
+        if !unfinished.is_empty() {
+            let runs = list::table(unfinished.iter().copied(), all_namespaces, false, columns, session.clock.now());
+            problems = joined(problems, &runs);
+        }
         let ending = self.ending(overview, args, vec![hidden]);
         joined(
             self.add_unfinished(problems, args, session, columns),
@@ -130,14 +139,27 @@ impl Listing {
         if urgent.is_empty() { text } else { with_verdicts(text, args, session, urgent, columns) }
     }
 
-    /// The worst trouble, or else a run that needs attention, or else the first row.
+    /// The worst trouble, or else a run that needs attention, a pending eviction, any run to act on, or the first row.
     fn most_urgent<'a>(&self, overview: &'a Overview) -> Option<&'a WorkloadOverview> {
         let first = overview.rows.iter().min_by(|one, other| one.compare(other))?;
-        let run = self.runs.iter().find(|run| row_exit(run) != Exit::Done).filter(|_| !first.is_in_trouble());
-        let of_run = run.and_then(|run| {
+        if first.is_in_trouble() {
+            return Some(first);
+        }
+
+        let of_run = |is_meant: fn(&list::StatusRow) -> bool| {
+            let run = self.runs.iter().find(|run| is_meant(run))?;
             overview.rows.iter().find(|row| row.workload == run.workload && row.context == run.context)
+        };
+        let of_eviction = self.pending.first().and_then(|pending| {
+            let owners = overview.rows.iter().filter(|row| {
+                row.workload.namespace == pending.namespace && pending.pod.name.starts_with(&row.workload.name)
+            });
+            owners.max_by_key(|row| row.workload.name.len())
         });
-        of_run.or(Some(first))
+        of_run(|run| row_exit(run) != Exit::Done)
+            .or(of_eviction)
+            .or_else(|| of_run(list::StatusRow::needs_action))
+            .or(Some(first))
     }
 }
 

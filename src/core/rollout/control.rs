@@ -205,6 +205,11 @@ impl ControlAction {
 }
 
 impl ControlIntent {
+    /// Whether it is a rollback that finds no pod with the run's values.
+    pub(crate) fn restores_no_pod(&self, run: &Run) -> bool {
+        self.action == ControlAction::RollBack && !self.has_pods_to_restore && resized_pods(run) == 0
+    }
+
     /// The rollback of a change that `started` stands for.
     pub(super) fn of_new_run(started: RunStarted, replaced: ReplacedEdits) -> Self {
         Self {

@@ -378,6 +378,10 @@ fn merged_commands<'a>(
     for &item in items {
         let next =
             item.outcome.next.clone().unwrap_or_else(|| command(&default_verb.to_string(), &item.member.workload));
+        if !flags.is_useful(&next) {
+            continue;
+        }
+
         let mut of_context = merged.iter_mut().filter(|(first, _)| first.member.context == item.member.context);
         if !of_context.any(|(_, known)| flags.merge(known, &next)) {
             merged.push((item, next));

@@ -24,6 +24,12 @@ pub(crate) fn lines(checks: Checks, scope: &CheckScope) -> [String; 4] {
     quoted_lines(checks, scope, |text| text::sanitize(text).into_owned())
 }
 
+/// Those of [`lines`] that have a result or a reason, for a run that may still make the other checks.
+pub(crate) fn so_far(checks: Checks, scope: &CheckScope) -> Vec<String> {
+    let unknown = lines(Checks::default(), &CheckScope::default());
+    lines(checks, scope).into_iter().filter(|line| !unknown.contains(line)).collect()
+}
+
 /// Like [`lines`]. Text from the record passes through `quote`.
 pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&str) -> String) -> [String; 4] {
     let line = |name: &str, result| match result {

@@ -179,7 +179,7 @@ impl Summary {
 
     fn command_lines<'a>(&self, commands: impl Iterator<Item = &'a Suggestion>) -> Vec<Line> {
         let mut lines = Vec::new();
-        for command in commands {
+        for command in commands.filter(|command| self.flags.is_useful(command)) {
             lines.push(field(command_label(command), self.flags.hint_line(command.clone())));
             let stand_in = self.flags.without_git(command);
             let placeholders = stand_in.as_ref().unwrap_or(command).placeholders();

@@ -1,10 +1,12 @@
 //! The tables of `status` that compare the pods with their run and their template.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::workload::StatusView;
 use crate::core::model::pod::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::record::evidence::problem::Problem;
+use crate::core::record::journal::Run;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::status::{Drift, PodStatus, Status};
 use crate::render::rollout::state_style::{DisplayPriority, StateCounts, StateStyle};
@@ -69,6 +71,34 @@ pub(super) fn drift_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     }
     page.gap();
     page.fields("pod-level", &pod_level_lines(status));
+}
+
+/// Both amounts of each value of a validated run that someone has changed since.
+pub(super) fn lost_amounts(status: &Status, run: &Run) -> Vec<String> {
+    let is_lost = |problem: &Problem| matches!(problem, Problem::LacksValues { .. } | Problem::TemplateLacksValues);
+    if !run.is_validated() || !status.final_check.problems().iter().any(is_lost) {
+        return Vec::new();
+    }
+
+    let lines = status.values.iter().enumerate().filter_map(|(index, value @ (container, key))| {
+        let target = run.started.target.get(container)?.get(*key)?;
+        let drifts =
+            status.pods.iter().filter(|pod| pod.view.is_some()).map(|pod| pod.drift[index]).collect::<Vec<_>>();
+        let template = drifts.first()?.template;
+        let others =
+            drifts.iter().map(|drift| drift.spec).filter(|spec| *spec != Some(target)).collect::<BTreeSet<_>>();
+        let is_overwritten = status.is_overwritten() && template != Some(target);
+
+        let show = |amount: Option<u64>| amount.map_or("none".to_owned(), |amount| key.display(amount));
+        let now = if others.iter().all(|spec| *spec == template) {
+            format!("the template has {}", show(template))
+        } else {
+            format!("pods now have {}", others.iter().copied().map(show).collect::<Vec<_>>().join(" or "))
+        };
+        (is_overwritten || !others.is_empty())
+            .then(|| format!("{}: the run set {}, and {now}", value_name(value), key.display(target)))
+    });
+    lines.collect()
 }
 
 /// Each pod's state in the run.

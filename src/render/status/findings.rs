@@ -6,6 +6,7 @@ use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::hint;
 use crate::core::preflight::throttle_raise::REMOVAL_ADVICE;
+use crate::core::record::evidence::problem::Problem;
 use crate::core::status::Status;
 use crate::core::status::remedy::Remedy;
 use crate::core::status::trouble::{Trouble, TroubleCause, TroubleKind};
@@ -25,9 +26,7 @@ pub(super) fn add(status: &Status, page: &mut Page) {
         .take(MAX_FINDINGS)
         .map(|trouble| format!("{} {}", if trouble.kind.is_failure() { BAD } else { WARNING }, describe(trouble)))
         .collect::<Vec<_>>();
-    if !status.troubles.iter().any(|trouble| trouble.kind.is_failure()) {
-        lines.extend(status.final_check.alarm().map(|alarm| format!("{WARNING} {alarm}")));
-    }
+    lines.extend(shown_alarm(status).map(|alarm| format!("{WARNING} {alarm}")));
     for line in lines {
         page.line(&text::sanitize(&line));
     }
@@ -41,6 +40,11 @@ pub(super) fn add(status: &Status, page: &mut Page) {
     if remedy.raise().is_some_and(|raise| raise.is_repeated) {
         page.diagnostic(&Diagnostic::note(format!("{REMOVAL_ADVICE}.")));
     }
+}
+
+/// The finding of the final check at the top of the page, which no other line need repeat.
+pub(super) fn shown_alarm(status: &Status) -> Option<&Problem> {
+    status.final_check.alarm().filter(|_| !status.troubles.iter().any(|trouble| trouble.kind.is_failure()))
 }
 
 fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {

@@ -50,6 +50,10 @@ impl StatusRow {
         self.record.as_ref().is_ok_and(|record| record.run.is_some())
     }
 
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.record.as_ref().is_ok_and(|record| record.active().is_some())
+    }
+
     /// Whether a person has something to do about its run or its cut.
     pub(crate) fn needs_action(&self) -> bool {
         let Ok(record) = &self.record else { return true };

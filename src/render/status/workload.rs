@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
-use super::drift::{LOST_MARKER, drift_tables};
+use super::drift::{LOST_MARKER, drift_tables, lost_amounts};
 use super::list::present_state;
 use super::{findings, pods};
 use crate::core::model::recommendation::revision::SHORT_LENGTH;
@@ -52,7 +52,10 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
     let is_brief = !wide && status.record.run.as_ref().is_some_and(Run::is_ended);
     header(view, &mut page);
     match &status.record.run {
-        Some(run) if is_brief => page.field("run", &format!("{}: {}", run.started.run, state(view, run))),
+        Some(run) if is_brief => {
+            page.field("run", &format!("{}: {}", run.started.run, state(view, run)));
+            page.fields("values", &lost_amounts(status, run));
+        }
         Some(run) => run_fields(view, run, &mut page),
         None => {}
     }
@@ -131,7 +134,10 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines()));
     page.field("state", &state(view, run));
     let (results, scope) = (status.checks(run), CheckScope::of_run(run));
-    page.fields("checks", &checks::lines(results, &scope));
+    page.fields(
+        "checks",
+        &if run.is_ended() { checks::lines(results, &scope).into() } else { checks::so_far(results, &scope) },
+    );
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
             && let Some(countdown) = waits::countdown(waiting, view.now)
@@ -167,7 +173,7 @@ fn result_fields(status: &Status, page: &mut Page) {
         let is_note = |problem: &&Problem| match problem {
             Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues => false,
             Problem::Unready { .. } if status.fix().is_some() => false,
-            _ => result.contradiction.as_ref() != Some(problem),
+            _ => ![result.contradiction.as_ref(), findings::shown_alarm(status)].contains(&Some(problem)),
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
             page.messages("warning", [problem.to_string()]);
@@ -211,7 +217,7 @@ fn next_step_fields(view: &StatusView<'_>, page: &mut Page) {
         commands.truncate(status.next.step.commands().len());
     }
 
-    for command in commands {
+    for command in commands.into_iter().filter(|command| view.flags.is_useful(command)) {
         let export = view.flags.without_git(&command);
         let placeholders = export.as_ref().unwrap_or(&command).placeholders();
         hints.push(hint![label(&command), ": ", command]);
@@ -229,7 +235,9 @@ pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
 /// The state line: the state and its age, the current step, and why the run stopped if no process is running it.
 fn state(view: &StatusView<'_>, run: &Run) -> String {
     let of_run = state_of_run(view, run);
-    let present = if run.is_ended() { present_state(&view.status.final_check, run) } else { None };
+    let is_as_ended =
+        matches!(run.outcome(), Some(RunOutcome::RollbackIncomplete { .. })) && view.status.final_check.keeps_values();
+    let present = if run.is_ended() && !is_as_ended { present_state(&view.status.final_check, run) } else { None };
     let findings = present.into_iter().chain(view.follow_up.and_then(followup::state)).collect::<Vec<_>>();
     if findings.is_empty() {
         of_run
@@ -253,6 +261,11 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     if view.status.is_overwritten() {
         return format!("{label}, then overwritten: {WARNING} the template now has other values");
     }
+    if result.is_some_and(|result| {
+        result.contradiction.is_some() && result.contradiction.as_ref() == findings::shown_alarm(view.status)
+    }) {
+        return format!("{label}, {since} ago");
+    }
     if let Some(result) = result {
         let (symbol, _, outcome) = wording::outcome(result);
         return format!("{label}, {since} ago: {symbol} {outcome}");
@@ -265,7 +278,7 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
         let _ = write!(line, ": step {share}({position}), {}", pod_counts(view));
     }
     if !view.status.holder.may_be_alive() {
-        let reason = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), describe_stop);
+        let reason = run.stopped.as_ref().map_or("the last one has recorded no reason".to_owned(), describe_stop);
         let _ = write!(line, "; no process is running it: {reason}");
     }
     line

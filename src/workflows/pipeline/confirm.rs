@@ -110,7 +110,7 @@ impl Target<'_> {
         // The user decides again if the offered analysis is impossible, or if its preflight has found more.
         let is_as_offered = prepared.metrics.is_some()
             && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.warnings.contains(warning)));
-        let is_confirmed = confirmed.is_some() || is_as_offered;
+        let is_confirmed = confirmed.is_some() || is_as_offered || prepared.changes_nothing;
         if is_as_offered {
             prepared.confirm_as_of(seen.and_then(Prepared::confirmed));
         }

@@ -261,6 +261,9 @@ impl<'a> ControlRequest<'a> {
         let prompt =
             control::prompt(self.action, &run, reference, template_fate, session.connection.context.as_deref())
                 .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
+        let has_policy = record.compacted.persistence.is_some() || !run.started.policy.persist.is_none();
+        let changes_nothing =
+            intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         warnings.extend(findings.warnings());
         let hazards = findings.hazards;
@@ -274,7 +277,7 @@ impl<'a> ControlRequest<'a> {
             is_confirmed_at_prompt: false,
         };
         let warnings = warnings.into_iter().map(Hint::from).collect();
-        Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
+        Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing })))
     }
 }
 

@@ -213,6 +213,8 @@ pub(crate) struct Prepared {
     pub prompt: Prompt,
     /// Appended to the prompt, or printed if `--yes` skips it.
     pub warnings: Vec<Hint>,
+    /// It only ends the run in the record, which needs no confirmation.
+    pub changes_nothing: bool,
 }
 
 impl Prepared {

@@ -78,12 +78,10 @@ pub(crate) async fn preflight(
         warn_of_unchecked_startup(spec, &report, warn);
         return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
-    // The plan and the result of several workloads have their caveats.
+    // The plan and the result of several workloads have their notes.
     if setting == Setting::Alone {
-        say(session.caveats(&report));
+        say_notes(session, spec, &report);
     }
-    let first_step = spec.policy.steps.first_step_note(report.plan.eligible().count());
-    say(first_step.filter(|_| setting == Setting::Alone).map(Diagnostic::note));
 
     let reference = spec.recommendation.workload.clone();
     let metrics = CredentialGuard::of_rollout(session, args, spec, warn).metrics(&report.analysis(spec), &reference)?;
@@ -120,7 +118,13 @@ pub(crate) async fn preflight(
         hazards: report.hazards,
         is_confirmed_at_prompt: false,
     };
-    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings: warnings.into_texts() })))
+    let warnings = warnings.into_texts();
+    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing: false })))
+}
+
+fn say_notes(session: &Session, spec: &RunSpec, report: &PreflightReport) {
+    let first_step = spec.policy.steps.first_step_note(report.plan.eligible().count());
+    say(session.caveats(report).into_iter().chain(first_step.map(Diagnostic::note)));
 }
 
 /// What all pods of one `kapr job` index have in common; `None` outside of such a Job. The manifests of 0.2.0 set only

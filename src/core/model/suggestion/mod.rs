@@ -260,6 +260,10 @@ impl Suggestion {
         })
     }
 
+    pub(crate) const fn is_managed(&self) -> bool {
+        self.managed_by.is_some()
+    }
+
     /// Whether it keeps values in a plain Helm release.
     pub(crate) fn is_for_helm(&self) -> bool {
         self.managed_by == Some(ManagedBy::Helm) && matches!(self.verb, Verb::Adopt | Verb::Commit)
