@@ -24,7 +24,8 @@ pub(crate) async fn remedy_facts(cluster: &KubeCluster, state: &CurrentState<'_>
     if let Some(pod) = state.pod_with(|kind| matches!(kind, TroubleKind::OomKilled { .. })) {
         facts.heaps = cluster.heaps_of(namespace, pod).await.unwrap_or_default();
     }
-    if let Some(pod) = state.pod_with(|kind| matches!(kind, TroubleKind::Unschedulable { .. })) {
+    let unschedulable = state.pod_with(|kind| matches!(kind, TroubleKind::Unschedulable { .. }));
+    if let Some(pod) = unschedulable.or_else(|| Some(&*state.infeasible_pod()?.name)) {
         facts.nodes = cluster.nodes_for(namespace, pod).await.unwrap_or_default();
     }
     facts

@@ -42,6 +42,7 @@ pub(crate) async fn print_plan(
 fn print_each(preview: Preview<'_>, mut review: Option<&BranchReview>) -> CommandResult<PlanSummary> {
     let Preview { plans, stop_verdict } = preview;
     let is_alone = plans.len() == 1;
+    let has_review = review.is_some();
     say_notes(&plans);
 
     let mut summary = PlanSummary::default();
@@ -61,6 +62,7 @@ fn print_each(preview: Preview<'_>, mut review: Option<&BranchReview>) -> Comman
                 start: item.member.start,
                 outcome: &item.outcome.outcome,
                 stop_verdict: stop_verdict.as_deref(),
+                has_review,
                 shared_shortages: &item.member.shared_shortages,
             },
             flags: &session.connection_flags,

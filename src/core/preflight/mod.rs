@@ -313,6 +313,11 @@ impl PreflightReport {
         self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
     }
 
+    /// Whether a node of the pods is nearly full, or may be.
+    pub(crate) fn has_full_node(&self) -> bool {
+        self.nodes.is_empty() || self.nodes.iter().any(NodeCapacity::may_be_nearly_full)
+    }
+
     /// A warning that other pods may take the capacity that a rollback needs.
     pub(crate) fn rollback_warning(&self) -> Option<String> {
         rollback_capacity_warning(&self.plan.pod_resizes(), self.can_preempt())

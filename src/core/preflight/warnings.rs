@@ -60,7 +60,7 @@ impl PreflightReport {
         warnings.add(spec.policy.steps.warnings(self.plan.eligible().count()));
         self.add_side_effects(spec, &mut warnings);
         warnings.add(self.pod_warnings());
-        warnings.add(self.shortages().iter().map(ToString::to_string));
+        warnings.add(self.further_shortages().iter().map(ToString::to_string));
         warnings.add(self.too_large_warning(spec));
         for history in &self.usage_history {
             let findings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);

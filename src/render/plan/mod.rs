@@ -16,12 +16,13 @@ use super::term::table::{Column, Spare, Table};
 use super::term::text;
 use super::usage;
 use crate::core::model::pod::current_usage::display_used;
+use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::operator_owner;
 
 use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::plan::{Plan, PodPlan};
+use crate::core::preflight::plan::{Plan, PlannedStep, PodPlan};
 use crate::core::preflight::runtime;
 use crate::core::preflight::startup::description;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -78,7 +79,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     }
     page.gap();
     grouped_pod_notes(&view.preflight.plan, &mut page);
-    workload_notes(view, &mut page);
+    workload_notes(view, wide, &mut page);
     page.gap();
     page.line(&verdict::line(view, too_large.len()));
     page.into_text()
@@ -93,7 +94,8 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     page.field("revision", revision.short());
     let target = spec.recommendation.containers();
     page.fields("change", &changes(target, plan, &preflight.usage_at_cuts(target)));
-    let steps = plan.nonempty_steps().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
+    let steps =
+        plan.nonempty_steps().map(|step| format!("{} ({})", shown_share(step, plan), text::plural(step.pods, "pod")));
     let steps = steps.collect::<Vec<_>>().join(", ");
     page.field("steps", if steps.is_empty() { "none" } else { &steps });
     page.messages("", spec.policy.steps.first_step_note(plan.eligible().count()));
@@ -140,6 +142,12 @@ pub(crate) fn changes(target: &ContainerResources, plan: &Plan, usage: &Containe
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
     target.iter().map(line).chain(pod_level_changes(plan)).collect()
+}
+
+/// A percentage that rounds up to all pods is shown as 100%.
+pub(crate) fn shown_share(step: &PlannedStep, plan: &Plan) -> String {
+    let covers_all = matches!(step.share, Share::Percent(_)) && step.pods >= plan.eligible().count();
+    if covers_all { "100%".to_owned() } else { step.share.to_string() }
 }
 
 /// ` (uses 123Mi)`, or nothing.
@@ -198,7 +206,10 @@ fn shown_pods(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
 }
 
 fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String; 7] {
-    let share = pod.step.and_then(|step| view.preflight.plan.steps.get(step)).map(|step| step.share.to_string());
+    let share = pod
+        .step
+        .and_then(|step| view.preflight.plan.steps.get(step))
+        .map(|step| shown_share(step, &view.preflight.plan));
     let (change, restarts) = match &pod.eligibility {
         Ok(eligible) => (change_cell(pod, &eligible.changes), eligible.restarts.join(",")),
         Err(_) => (String::new(), String::new()),
@@ -307,16 +318,17 @@ fn grouped_pod_notes(plan: &Plan, page: &mut Page) {
 }
 
 /// The dry run's rejections, capacity warnings, and the workload's errors and warnings.
-fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
+fn workload_notes(view: &PlanView<'_>, wide: bool, page: &mut Page) {
     let PlanView { spec, preflight, .. } = view;
     let rejections = preflight.dry_run_rejections();
     let rejections =
         rejections.map(|(dry_run, reason)| format!("pod {}{}: {reason}", dry_run.pod, and_more(dry_run.pods.len())));
     page.messages("server", rejections);
     page.messages("too large", preflight.too_large_warning(spec));
-    let shortages = preflight.shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
+    let shortages =
+        preflight.further_shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
     page.messages("too full", shortages.chain(view.company.shared_shortages.iter().cloned()));
-    let mut errors = Vec::from_iter(preflight.safety.branch_refusal.clone());
+    let mut errors = Vec::from_iter(preflight.safety.branch_refusal.clone().filter(|_| !view.company.has_review));
     errors.extend(preflight.conflict_errors(spec));
     errors.extend(preflight.safety.errors(&preflight.record, spec));
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
@@ -324,7 +336,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     page.messages("blocked", &errors);
     page.hints("remedy", errors.iter().filter_map(hazard_remedy));
     page.messages("note", preflight.side_effect_warnings(spec));
-    page.messages("rollback", preflight.rollback_warning());
+    page.messages("rollback", preflight.rollback_warning().filter(|_| wide || preflight.has_full_node()));
 }
 
 fn hazard_remedy(error: &PreflightError) -> Option<Hint> {

@@ -17,6 +17,8 @@ pub(crate) struct Company<'a> {
     pub outcome: &'a Outcome,
     /// Set if a refused workload keeps others from starting.
     pub stop_verdict: Option<&'a str>,
+    /// The decisions about its branch are printed above it.
+    pub has_review: bool,
     pub shared_shortages: &'a [String],
 }
 
@@ -27,6 +29,7 @@ impl Company<'_> {
         start: Start::Starts,
         outcome: &Outcome::Planned,
         stop_verdict: None,
+        has_review: false,
         shared_shortages: &[],
     };
 }

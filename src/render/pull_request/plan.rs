@@ -24,6 +24,7 @@ use crate::core::review::{Decision, MAX_FIELDS, Review};
 use crate::core::rollout::fleet::starts::Start;
 use crate::core::status::report::{Prices, RequestsChange};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::plan::shown_share;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
 use crate::render::pools::Pools;
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
@@ -409,7 +410,10 @@ impl Text {
             return;
         }
         let (policy, _) = report.effective_checks(spec);
-        let steps = report.plan.nonempty_steps().map(|step| format!("{} ({})", step.share, plural(step.pods, "pod")));
+        let steps = report
+            .plan
+            .nonempty_steps()
+            .map(|step| format!("{} ({})", shown_share(step, &report.plan), plural(step.pods, "pod")));
         let mut names = vec!["readiness"];
         names.extend(policy.analysis.evaluators.iter().map(|evaluator| evaluator.name.as_str()));
         names.extend(policy.verify_startup.map(|_| "startup"));
@@ -456,7 +460,8 @@ impl Text {
             } else if summary.is_validated() {
                 format!("{outcome}; {results}")
             } else {
-                format!("run {} was {outcome}", summary.started.run)
+                let values = if is_outdated { ", with other values," } else { "" };
+                format!("run {}{values} was {outcome}", summary.started.run)
             },
         );
         self.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);

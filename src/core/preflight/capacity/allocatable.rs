@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::resize_errors::{ResizePatchResult, shorten_capacity_error};
+use crate::core::preflight::capacity::Shortage;
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::record::run::policy::OnInfeasible;
@@ -22,6 +23,12 @@ impl PreflightReport {
             exceeds && pod.to_resize().is_some()
         };
         self.plan.pods.iter().enumerate().filter(is_too_large).map(|(index, _)| index).collect()
+    }
+
+    /// The shortages, unless every pod is too large for its node anyway.
+    pub(crate) fn further_shortages(&self) -> Vec<Shortage> {
+        let too_large = self.too_large().len();
+        if too_large > 0 && too_large == self.plan.to_resize_count() { Vec::new() } else { self.shortages() }
     }
 
     /// The warning for pods that exceed allocatable.

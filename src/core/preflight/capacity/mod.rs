@@ -101,6 +101,14 @@ impl NodeCapacity {
         })
     }
 
+    /// Whether its pods request more than 80% of a resource, or are not all known.
+    pub(crate) fn may_be_nearly_full(&self) -> bool {
+        let used = self.used();
+        let is_scarce =
+            |key| used.get(key).zip(self.allocatable.get(key)).is_some_and(|(used, all)| used > all / 5 * 4);
+        !self.has_all_pods || ResourceKey::REQUESTS.into_iter().any(is_scarce)
+    }
+
     /// The requests of the pods that are bound to it.
     fn used(&self) -> Amounts {
         let bound = self.pods.iter().filter(|node_pod| !node_pod.is_nominated);

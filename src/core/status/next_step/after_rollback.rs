@@ -1,9 +1,11 @@
 //! The next step once a rollback has ended.
 
 use super::{CurrentState, Next, NextStep, admission_objection};
-use crate::core::model::resources::{ContainerResources, format_set_flags, format_values};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags, format_values};
 use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Purpose, Suggestion, Verb, from_git};
+use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::record::journal::Run;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -35,7 +37,8 @@ impl CurrentState<'_> {
         let is_requested = matches!(cause, Some(Cause::Requested { .. }));
         let history = if is_requested { history } else { history.with_purpose(Purpose::Explain) };
 
-        let change = self.template_change(run, outcome);
+        let fits_no_node = self.fits_no_node(run, facts);
+        let change = self.template_change(run, outcome).filter(|_| !fits_no_node);
         let way_around = if cause.is_some_and(Cause::needs_new_pods) {
             // Only new pods can get the values.
             Some(self.command("export").with_flags(&format_set_flags(&started.target)))
@@ -54,6 +57,8 @@ impl CurrentState<'_> {
             (None, None) => NextStep::Review(history).or(way_around),
         };
         let move_advice = change.map(|change| format!("only if another node has room for the values, {change}"));
+        let move_advice =
+            move_advice.or_else(|| fits_no_node.then(|| "no node is large enough for these values".to_owned()));
         Next { edit: self.revert_advice(run).or(move_advice), ..next }
     }
 
@@ -83,6 +88,26 @@ impl CurrentState<'_> {
             first.purpose = Purpose::KeepEarlier;
         }
         Some(step)
+    }
+
+    /// The pod for which the last run has asked more than its node has.
+    pub(crate) fn infeasible_pod(&self) -> Option<&PodView> {
+        let cause = self.observed.record.run.as_ref()?.outcome()?.cause()?;
+        let Cause::Infeasible { pod: name, .. } = cause else { return None };
+        self.replicas().find(|pod| *pod.name == **name).filter(|_| cause.is_insufficient_capacity())
+    }
+
+    /// Whether no other node is large enough either. An autoscaler may add a larger one.
+    fn fits_no_node(&self, run: &Run, facts: &RemedyFacts) -> bool {
+        let own_name = self.infeasible_pod().and_then(|pod| pod.node.as_ref());
+        let Some(own) = facts.nodes.iter().find(|node| Some(&node.name) == own_name) else { return false };
+
+        let may_hold = |node: &NodeCapacity| {
+            let is_larger =
+                ResourceKey::REQUESTS.into_iter().any(|key| node.allocatable.get(key) > own.allocatable.get(key));
+            is_larger && run.started.target.values().all(|values| node.exceeds_allocatable(values).is_none())
+        };
+        facts.nodes.iter().all(|node| node.autoscaler.is_none() && !may_hold(node))
     }
 
     /// For an increase that has not fitted its node.

@@ -83,7 +83,7 @@ pub(crate) struct Raise {
 pub(crate) struct RemedyFacts {
     /// Of a pod that was OOM-killed, by container.
     pub heaps: Vec<(String, Heap)>,
-    /// Those on which a pod that cannot be scheduled may run.
+    /// Those on which a pod may run that cannot be scheduled, or that is too large for its node.
     pub nodes: Vec<NodeCapacity>,
     /// Some of those that run the pods.
     pub own_nodes: Vec<NodeCapacity>,
