@@ -20,7 +20,7 @@ pub(super) fn warnings(pdbs: &PdbList, pods: &[TargetPod], mode: Mode) -> Vec<St
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();
     for pod in pods {
         if let Some(block) = budget_block(pod, &pdbs.covering(&pod.labels)) {
-            blocked.entry(reason_and_remedy(block)).or_default().push(pod);
+            blocked.entry(reason_and_remedy(block, pod)).or_default().push(pod);
         }
     }
     let warnings = blocked.into_iter().map(|((reason, remedy), pods)| {
@@ -32,7 +32,7 @@ pub(super) fn warnings(pdbs: &PdbList, pods: &[TargetPod], mode: Mode) -> Vec<St
 }
 
 /// The remedy is empty, or a sentence with a leading space.
-fn reason_and_remedy(block: BudgetBlock<'_>) -> (String, &'static str) {
+fn reason_and_remedy(block: BudgetBlock<'_>, pod: &TargetPod) -> (String, &'static str) {
     match block {
         BudgetBlock::MultipleBudgets(budgets) => {
             let names = text::list(budgets.iter().map(|budget| &*budget.name), MAX_NAMES);
@@ -52,11 +52,21 @@ fn reason_and_remedy(block: BudgetBlock<'_>) -> (String, &'static str) {
         ),
         BudgetBlock::AlwaysBlocks(budget @ BudgetView { name, needed, expected, .. }) => (
             format!("PodDisruptionBudget {name} can never allow an eviction (it needs {needed} healthy of {expected})"),
-            if budget.has_integer_min_available { " Add a replica." } else { " Use maxUnavailable: 1 instead." },
+            remedy_for_good(budget, pod),
         ),
         BudgetBlock::Exhausted(BudgetView { name, healthy, needed, .. }) => {
             let status = format!("it needs {needed} healthy and has {healthy}");
             (format!("PodDisruptionBudget {name} allows no disruptions now ({status})"), "")
         }
+    }
+}
+
+/// A further replica of a StatefulSet has its own data, so it takes over nothing.
+fn remedy_for_good(budget: &BudgetView, pod: &TargetPod) -> &'static str {
+    match (budget.expected, budget.has_integer_min_available, pod.deployment()) {
+        (1, true, Some(_)) => " Add a replica, or set maxUnavailable: 1 and accept the downtime.",
+        (1, ..) => " Set maxUnavailable: 1 instead, and accept the downtime.",
+        (_, true, Some(_)) => " Add a replica.",
+        _ => " Use maxUnavailable: 1 instead.",
     }
 }

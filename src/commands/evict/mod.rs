@@ -183,7 +183,7 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, plans: &[NamespacePl
     let moved: usize =
         plans.iter().map(|plan| plan.selected.pods.iter().filter(|pod| plan.selected.is_moved(pod)).count()).sum();
 
-    let described = plans.first().map(|plan| &plan.selected.description).filter(|text| !text.is_empty());
+    let described = plans.first().and_then(|plan| plan.selected.description());
     let title = format!(
         "Evict {}{} in namespace {} of context {}, {}{} at a time.",
         plural(names.len(), "pod"),

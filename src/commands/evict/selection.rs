@@ -26,6 +26,7 @@ use crate::core::record::standing::Standing;
 use crate::engine::eviction::SurgePlan;
 use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::text::join_with_and;
 use crate::store::{RecordOwner, Store as _};
 
 /// The selected pods.
@@ -35,7 +36,7 @@ pub(super) struct SelectedPods {
     /// The current state of the targets that still exist.
     pub pods: Vec<TargetPod>,
     /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`. Empty for named pods.
-    pub description: String,
+    pub descriptions: Vec<String>,
     /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<Hint>,
     /// With `--off-target`, what each workload's replacements must have.
@@ -53,7 +54,8 @@ impl SelectedPods {
         warnings: Vec<Hint>,
     ) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
-        Self { targets, pods, description, warnings, expected: Vec::new(), surge: None, refused: BTreeMap::new() }
+        let descriptions = vec![description];
+        Self { targets, pods, descriptions, warnings, expected: Vec::new(), surge: None, refused: BTreeMap::new() }
     }
 
     pub(super) fn is_refused(&self, pod: &TargetPod) -> bool {
@@ -77,13 +79,21 @@ impl SelectedPods {
         self.targets.retain(|target| !left_out.contains(target));
     }
 
+    /// What has selected the pods. `None` if only their names have.
+    pub(super) fn description(&self) -> Option<String> {
+        let parts = self
+            .descriptions
+            .iter()
+            .map(|part| if part.is_empty() { "the given names".to_owned() } else { part.clone() });
+        self.descriptions.iter().any(|part| !part.is_empty()).then(|| join_with_and(&parts.collect::<Vec<_>>()))
+    }
+
     /// Adds another selection. A pod that both have is evicted once.
     fn merge(mut self, other: Self) -> Self {
         let known = self.targets.iter().cloned().collect::<BTreeSet<_>>();
         self.targets.extend(other.targets.into_iter().filter(|target| !known.contains(target)));
         self.pods.extend(other.pods.into_iter().filter(|pod| !known.contains(&pod.target)));
-        let first = if self.description.is_empty() { "the given names" } else { &self.description };
-        self.description = format!("{first} and {}", other.description);
+        self.descriptions.extend(other.descriptions);
         self.warnings.extend(other.warnings);
         self.expected.extend(other.expected);
         self

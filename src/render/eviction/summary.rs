@@ -33,6 +33,8 @@ pub(crate) struct Summary {
     started_at: Option<Timestamp>,
     /// What last blocked each pod.
     blockers: BTreeMap<PodUid, String>,
+    /// The budget that protects only this pod, and so never allows its eviction.
+    own_budgets: BTreeMap<PodUid, String>,
     /// The unresponsive responder that each pod waits for, and since when.
     unresponsive: BTreeMap<PodUid, (String, Timestamp)>,
 }
@@ -53,6 +55,7 @@ impl Summary {
             context: None,
             started_at: None,
             blockers: BTreeMap::new(),
+            own_budgets: BTreeMap::new(),
             unresponsive: BTreeMap::new(),
         }
     }
@@ -133,7 +136,7 @@ impl Summary {
         let blocker = self.blockers.get(&pod.uid).cloned().or(silence).filter(|_| stays);
 
         let (symbol, style, state) = wording::pod_style(pod.outcome.state());
-        let reasons = [Hint::from(pod.outcome.message()), blocker.unwrap_or_default().into()];
+        let reasons = [pod.outcome.message(), blocker.unwrap_or_default().into()];
         let reasons = Hint::join(reasons.into_iter().filter(|reason| !reason.is_empty()), "; ");
         let separator = if reasons.is_empty() { "" } else { ": " };
         Fate {
@@ -153,6 +156,12 @@ impl Summary {
             Some(blocked) => self.blockers.insert(pod.uid.clone(), wording::blocker(blocked)),
             None => self.blockers.remove(&pod.uid),
         };
+        match pod.blocked.as_ref().map(|blocked| &blocked.budgets[..]) {
+            Some([only]) if only.expected == 1 && only.needed == 1 && only.healthy == 1 => {
+                self.own_budgets.insert(pod.uid.clone(), only.name.clone())
+            }
+            Some(_) | None => self.own_budgets.remove(&pod.uid),
+        };
         match wording::unresponsive_responder(pod) {
             Some((name, since)) => {
                 self.unresponsive.insert(pod.uid.clone(), (text::sanitize(name).into_owned(), since))
@@ -161,7 +170,7 @@ impl Summary {
         };
     }
 
-    /// Suggested commands for pods that were not evicted because a responder was unresponsive, or a surge was required.
+    /// Suggested commands for pods that were not evicted because of a responder, a surge or their own budget.
     fn next_commands(&self, result: &EvictResult) -> Vec<Line> {
         let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
         let respond = |pod: &PodResult| {
@@ -169,11 +178,23 @@ impl Summary {
             let respond = Suggestion::kapr("respond").in_namespace(pod.namespace.as_ref().unwrap_or(&result.namespace));
             Some(Hint::from(respond.with_flags(&format!(" --name {name} --exec COMMAND"))))
         };
-        let mut next = Vec::from_iter(not_evicted.filter_map(respond).collect::<BTreeSet<_>>());
+        let mut next = Vec::from_iter(not_evicted.clone().filter_map(respond).collect::<BTreeSet<_>>());
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".into());
         }
         next.extend(result.next.iter().cloned().map(Hint::from));
+
+        let budgets =
+            not_evicted.filter_map(|pod| self.own_budgets.get(&pod.uid)).map(String::as_str).collect::<BTreeSet<_>>();
+        if !budgets.is_empty() {
+            let names = text::list(budgets, MAX_PODS);
+            next.push(
+                format!(
+                    "to accept the downtime, set maxUnavailable: 1 in PodDisruptionBudget {names}, and evict again"
+                )
+                .into(),
+            );
+        }
         labeled("next", next.into_iter().map(|hint| self.flags.hint_line(hint)).collect())
     }
 }
