@@ -45,6 +45,8 @@ pub struct ConnectionFlags {
     branch: BranchArgs,
     /// The command runs outside a git work tree, where a suggested `commit` would fail.
     lacks_repository: bool,
+    /// The flags whose values the environment already has, each with a leading space.
+    of_environment: Option<String>,
 }
 
 impl ConnectionFlags {
@@ -55,6 +57,7 @@ impl ConnectionFlags {
             namespace: None,
             branch: BranchArgs { checkout: String::new(), require_canary: false, all_namespaces: false },
             lacks_repository: false,
+            of_environment: None,
         }
     }
 
@@ -78,6 +81,10 @@ impl ConnectionFlags {
 
     pub(crate) fn lacking_repository(self, lacks_repository: bool) -> Self {
         Self { lacks_repository, ..self }
+    }
+
+    pub(crate) fn omitting(self, of_environment: Option<String>) -> Self {
+        Self { of_environment, ..self }
     }
 
     /// The alternative to a suggested `commit`, if that cannot run here.
@@ -140,7 +147,9 @@ impl ConnectionFlags {
 
     /// A sanitized warning, notice or reason. Unlike [`Self::hint_line`], it adds no namespace or checkout.
     pub(crate) fn line(&self, message: impl Into<Hint>) -> Line {
-        let spans = message.into().spans(&|program| self.arguments(program));
+        let message =
+            self.of_environment.iter().fold(message.into(), |message: Hint, flags| message.without_flags(flags));
+        let spans = message.spans(&|program| self.arguments(program));
         spans.into_iter().fold(Line::new(), |line, span| {
             let style = if span.is_command { TextStyle::Command } else { TextStyle::Plain };
             line.with(style, sanitize(&span.text).into_owned())
@@ -205,6 +214,16 @@ mod tests {
     fn each_program_gets_its_own_flags(#[case] tool: ManagedBy, #[case] want: &str) {
         let adopt = Suggestion::kapr("adopt").in_namespace("shop").running(deploy_command(&deployer(tool)));
         assert_eq!(flags(Some("a"), &[]).show(adopt), format!("kubectl kapr --context a adopt -n shop -- {want}"));
+    }
+
+    #[rstest]
+    #[case(" --verify --prometheus-url http://a", " --verify")]
+    #[case(" --prometheus-url http://a --yes", " --yes")]
+    #[case(" --prometheus-url http://ab", " --prometheus-url http://ab")]
+    #[case(" --prometheus-url http://a --prometheus-label a=b", " --prometheus-url http://a --prometheus-label a=b")]
+    fn a_hint_does_not_repeat_the_environment(#[case] own: &str, #[case] want: &str) {
+        let flags = ConnectionFlags::default().omitting(Some(" --prometheus-url http://a".to_owned()));
+        assert_eq!(flags.show(Suggestion::kapr("status").with_flags(own)), format!("kubectl kapr status{want}"));
     }
 
     #[test]

@@ -172,6 +172,7 @@ impl KubeFlags {
             .in_namespace(self.namespace.clone())
             .with_branch(BranchArgs { all_namespaces: self.is_for_all_namespaces, ..self.branch_args.clone() })
             .lacking_repository(!is_in_work_tree(&working_directory()))
+            .omitting(super::prometheus::flags_of_variables())
     }
 }
 

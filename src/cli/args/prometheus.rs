@@ -182,6 +182,11 @@ impl PrometheusFlags {
     }
 }
 
+/// The flags that the variables stand for, in the form in which a suggested command would have them.
+pub(super) fn flags_of_variables() -> Option<String> {
+    read_variables(|name| environment::current().variable(name)).ok()??.as_url_flag()
+}
+
 /// The variable for a flag: `KAPR_PROMETHEUS_URL` for `prometheus-url`.
 fn variable_name(flag: &str) -> String {
     format!("KAPR_{}", flag.to_uppercase().replace('-', "_"))

@@ -13,6 +13,9 @@ fn tip(command: &str, flag: &str) -> Option<&'static str> {
         ("rollout" | "rollback" | "adopt" | "evict", "--wait") => {
             "run the same command without it: kapr always waits, unless --timeout expires"
         }
+        ("rollout" | "plan" | "job", "--cpu" | "--memory") => {
+            "name the request or the limit, as in --requests=cpu=250m or --limits=memory=1Gi"
+        }
         ("evict", "--force") => "a pod without a controller stays on its node, unless you also name it as pod/NAME",
         ("evict", "--delete-emptydir-data" | "--delete-local-data") => {
             "omit it: kapr evicts pods with emptyDir volumes, and warns about them first"

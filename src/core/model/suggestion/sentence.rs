@@ -74,6 +74,19 @@ impl Hint {
         self
     }
 
+    /// Takes these Prometheus flags out of each command that has no further ones, with which the variables would not apply.
+    pub(crate) fn without_flags(mut self, flags: &str) -> Self {
+        for part in &mut self.0 {
+            if let Part::Command(command) = part
+                && let Some((before, after)) = command.flags.split_once(flags)
+                && (after.is_empty() || (after.starts_with(' ') && !after.starts_with(" --prometheus-")))
+            {
+                command.flags = format!("{before}{after}");
+            }
+        }
+        self
+    }
+
     /// Without connection flags, for data such as JSON and commit messages. Nothing adds them to the text later.
     pub fn to_data(&self) -> String {
         self.spans(&|_| String::new()).into_iter().map(|span| span.text).collect()
