@@ -25,6 +25,7 @@ mod merged;
 mod plans;
 mod proposal;
 mod pull_request;
+mod readability;
 mod recommend;
 mod requests;
 mod verify;
