@@ -58,7 +58,7 @@ fn a_replacement_without_a_node_ends_with_a_command_that_works() {
 
         let waited = shop.screen("evict deploy/web --surge --timeout=70s --yes --progress=plain", 5).await;
         let (_, next) = waited.trim_end().rsplit_once("kubectl kapr ").unwrap();
-        let finished = shop.screen(&format!("{next} --yes"), 0).await;
+        let finished = shop.screen(&format!("{} --yes", next.lines().next().unwrap()), 0).await;
         assert!(!pod_names(&shop).contains(&before[0]));
         insta::assert_snapshot!("no_node", [waited, finished].join("\n"));
     });

@@ -84,7 +84,7 @@ async fn a_regression_is_no_saving_and_recommend_takes_a_step_up() {
     let page = cluster.run("report --verify", 0).await.stdout;
     assert!(["CPU usage of app", "Memory usage of app", ">run 1<"].iter().all(|part| page.contains(part)), "{page}");
     let file = cluster.run("recommend --history 2d -o yaml", 0).await.stdout;
-    assert!(file.contains("a step up after run 1, whose cut has regressed: CPU pressure"), "{file}");
+    assert!(file.contains("a step up after run 1, whose decrease has regressed: CPU pressure"), "{file}");
     let result = cluster.run("recommend --history 2d -o json", 0).await.document();
     assert_eq!(result["workloads"][0]["containers"][0]["recommended"]["requests"]["cpu"], "360m");
 }
@@ -157,7 +157,7 @@ async fn a_cut_by_a_release_is_checked_accepted_and_held_after_its_revert() {
     sleep(Duration::from_mins(5)).await;
     let held = async || cluster.run("denied deployment/web -o json", 0).await.document()["held"][0].clone();
     let hold = held().await;
-    assert_eq!(hold["message"], "a deploy raised it to 900m after the cut to 100m by a deploy");
+    assert_eq!(hold["message"], "a deploy raised it to 900m after the decrease to 100m by a deploy");
     cluster.run(&format!("allow deployment/web {}", hold["revision"].as_str().unwrap()), 0).await;
     assert_eq!(held().await, Value::Null);
 }

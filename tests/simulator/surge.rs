@@ -398,6 +398,7 @@ async fn the_suggested_command_evicts_the_pods_that_cannot_surge(#[case] obstacl
     shop.assert_invariants(1).await;
 
     let (_, next) = output.rsplit_once("kubectl kapr ").unwrap();
+    let next = next.lines().next().unwrap();
     assert!(shop.run(&format!("{next} --yes"), 0).await.contains("without a surge"));
     assert!(shop.pods().iter().all(|pod| !shop.original_pods.contains(pod)));
     assert_eq!(shop.counts.lock().unwrap().fewest_ready, -1);
@@ -489,5 +490,5 @@ async fn without_a_node_a_preferred_surge_causes_no_downtime(#[case] replicas: u
     }
     let evict = format!("evict pod/{} -n shop", shop.original_pods[0]);
     let output = shop.run(&format!("{evict} --surge=preferred --yes"), code).await;
-    assert_eq!(output.trim_end().ends_with(&evict), code != 0, "{output}");
+    assert_eq!(output.contains(&format!("next       kubectl kapr {evict}\n")), code != 0, "{output}");
 }

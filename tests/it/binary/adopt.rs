@@ -81,7 +81,7 @@ async fn several_workloads_end_with_one_summary() {
     let output = workdir.run(&["adopt", "deploy/api", "deploy/web", "-n", "shop", "--yes", "--", "touch", "deployed"]);
     assert_eq!(output.code, Some(8), "{output:?}");
     assert!(!workdir.dir.path().join("deployed").exists());
-    let summary = "WORKLOAD        OUTCOME\ndeployment/api  not tried\ndeployment/web  validated\n  not adopted; the workload is released\n\n\
+    let summary = "WORKLOAD        OUTCOME\ndeployment/api  not tried\ndeployment/web  not adopted\n  the workload is released\n\n\
                    ✖ 0 of 2 workloads done\nto continue   kubectl kapr adopt deploy/api deploy/web -n shop --yes -- COMMAND\n";
     assert!(output.stdout.ends_with(summary), "{output:?}");
 }

@@ -258,7 +258,7 @@ async fn adopt_takes_the_same_files_and_contexts() {
     assert_eq!(rollout_in_both(&workdir, &["--contexts=one,two"]).code, Some(0));
     // The command runs only once all four are held, although they start one at a time.
     let failed = adopt(&["--", "false"]);
-    assert_eq!((failed.code, failed.stdout.matches("  not adopted; ").count()), (Some(1), 4), "{failed:?}");
+    assert_eq!((failed.code, failed.stdout.matches("  not adopted\n").count()), (Some(1), 4), "{failed:?}");
     let output = adopt(&[]);
     assert_eq!(output.code, Some(0), "{output:?}");
     for cluster in &clusters {

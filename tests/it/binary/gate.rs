@@ -99,7 +99,9 @@ async fn require_canary_refuses_cuts_that_no_resize_reaches() {
         team.tree.git(&["switch", "--quiet", "--create", branch, "main"]);
         team.tree.put(file, &text);
         push_all(&team);
-        assert!(words(&team.kapr("plan -n shop --from git --require-canary", 7)).contains("a cut cannot be tested"));
+        assert!(
+            words(&team.kapr("plan -n shop --from git --require-canary", 7)).contains("a decrease cannot be tested")
+        );
         // The merge is not refused. No sync follows it, so the values of the new container never arrive.
         let code = if branch == "renamed" { 8 } else { 0 };
         team.kapr(&ADOPT.replace("--from git", "--from git --hold-timeout=1s"), code);

@@ -104,7 +104,7 @@ async fn a_rollback_on_a_branch_without_values_names_the_cuts_that_stay(
     team.kapr(ROLLBACK, 8);
 
     team.tree.git(&["commit", "--quiet", "--allow-empty", "--message=Unrelated"]);
-    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["the cut of run 1 stays", "requests.cpu=100m"]);
+    assert_has(&words(&team.kapr(ROLLBACK, 8)), &["the decrease of run 1 stays", "requests.cpu=100m"]);
 
     team.kapr(&format!("rollout deployment/web -n shop --set=requests.cpu=100m --yes {PACE}"), 0);
     team.kapr(ROLLBACK, 0);

@@ -133,7 +133,7 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     };
     let Cause::Analysis { evaluator, message, query, seen, .. } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", times));
-    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("% (cutoff "), "{message}");
+    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("% (allowed "), "{message}");
     let selector = format!("namespace=\"{}\"", ns.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
 

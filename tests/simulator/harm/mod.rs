@@ -128,7 +128,7 @@ async fn throttling_is_denied_even_without_a_control_group(#[case] replicas: usi
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 100%")).await;
     assert_eq!((exit_code, cluster.cpu_limits()), (3, vec!["400m".to_owned(); replicas]), "{output:?}");
     assert!(started.elapsed() < Duration::from_mins(12), "{:?}", started.elapsed());
-    assert!(output.stdout.contains("40% (cutoff 4%)"), "{}", output.stdout);
+    assert!(output.stdout.contains("40% (allowed 4%)"), "{}", output.stdout);
     assert_eq!(items(&cluster.status().await["denied"]).len(), 1);
 }
 
@@ -245,7 +245,7 @@ async fn a_heap_that_shrinks_at_the_next_start_is_not_checked(#[values("", "--ve
 async fn a_held_run_shows_its_numbers_and_offers_a_rollback_first() {
     let cluster = Cluster::web(1).await;
     let (_, Output { stdout, .. }) = cluster.run(&format!("{HARMFUL} --on-inconclusive hold")).await;
-    assert!(!stdout.contains('✔') && stdout.contains("cpu-throttling: canary 40%, before 0%"), "{stdout}");
+    assert!(!stdout.contains('✔') && stdout.contains("cpu-throttling: resized 40%, before 0%"), "{stdout}");
     for text in [stdout, cluster.run("status deployment/web").await.1.stdout] {
         let first_command = text.split("kubectl kapr ").nth(1).unwrap();
         assert!(first_command.starts_with("rollback") && text.contains("metrics: inconclusive"), "{text}");
