@@ -18,7 +18,7 @@ use crate::core::preflight::safety::{SafetyChecks, startup_note};
 use crate::core::preflight::startup;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::record::evidence::recheck::{EVICTED, OOM_KILLED};
-use crate::core::record::evidence::restarting::{JUST_NOW, RECENT, restarting_containers};
+use crate::core::record::evidence::restarting::{JUST_NOW, RECENT, continued_crashes, restarting_containers};
 use crate::core::record::journal::{Record, Rescue, Run};
 use crate::core::record::persist::{Persist, PolicyType};
 use crate::core::record::standing::Standing;
@@ -36,7 +36,8 @@ impl PreflightRunner<'_> {
     ) -> Result<SafetyChecks, PreflightFailure> {
         let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
         let owned = pods.iter().filter(|pod| workload.has_replica(pod));
-        let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
+        let repeated =
+            record.run.as_ref().filter(|run| run.started.revision == spec.revision() && !spec.policy.allow_unhealthy);
         let check = FinalCheck::of(record, workload, pods.iter(), now);
         let standing = Standing::of(record, Some(workload), pods.iter());
         let do_stand = contains_values(&standing.values(), values);
@@ -64,11 +65,9 @@ impl PreflightRunner<'_> {
         }
         Ok(SafetyChecks {
             branch_refusal,
-            unready: if is_last_run && !spec.policy.allow_unhealthy {
-                check.lasting_failure(record).cloned()
-            } else {
-                None
-            },
+            unready: repeated.and_then(|run| {
+                check.lasting_failure(record).cloned().or_else(|| continued_crashes(run, owned.clone(), now))
+            }),
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand,
             is_restoration: spec.only_restores(&standing, workload, pods),
             needs_validation: !standing.unvalidated(values).is_empty(),

@@ -25,7 +25,7 @@ pub(crate) const EVICTED: &str = "Evicted";
 pub struct UnhealthyPod {
     pub pod: Box<str>,
     pub container: String,
-    /// `OOMKilled`, `CrashLoopBackOff` or `Evicted`.
+    /// `OOMKilled`, `CrashLoopBackOff`, `Restarting` or `Evicted`.
     pub reason: &'static str,
     /// It was OOM-killed at the limit of a rescue, and the template has no more. That is no reason to refuse the values.
     #[serde(skip)]

@@ -13,10 +13,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::problem::Problem;
+use super::recheck::UnhealthyPod;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
-use crate::core::record::journal::RunSummary;
+use crate::core::record::journal::{Run, RunSummary};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::standing::lowered;
 
 /// Covers a container that fails at each daily peak.
 pub(crate) const RECENT: Duration = Duration::from_hours(24);
@@ -34,6 +37,36 @@ pub(crate) fn restarting_containers<'a>(
     let containers = pods.flat_map(|pod| &pod.containers);
     let restarting = containers.filter(|(name, container)| is_restarting(runs, name, container, now, within));
     restarting.map(|(name, _)| (**name).into()).collect()
+}
+
+/// Why a raise for a container that was already restarting has not helped, although its pods may be ready between two
+/// exits. `None` unless a process that started with the raise has just failed in every pod.
+pub(crate) fn continued_crashes<'a>(
+    run: &Run,
+    pods: impl Iterator<Item = &'a PodView>,
+    now: Timestamp,
+) -> Option<Problem> {
+    let crashed = pods.map(|pod| crash_since_resize(run, pod, now)).collect::<Option<Vec<_>>>()?;
+    (!crashed.is_empty()).then_some(Problem::Crashed { pods: crashed })
+}
+
+fn crash_since_resize(run: &Run, pod: &PodView, now: Timestamp) -> Option<UnhealthyPod> {
+    let resized_at = pod.resized_at?;
+    let baseline = &run.pods.get(&pod.uid)?.baseline;
+    if !lowered(&run.started.target, [&**baseline]).is_empty() {
+        return None;
+    }
+
+    let container = run.started.restarting.iter().find(|name| {
+        let exit = pod.containers.get(name).and_then(ContainerView::last_termination);
+        let exit = exit.filter(|exit| exit.exit_code != 0);
+        let had_raise = exit.is_some_and(|exit| exit.started_at > Some(resized_at));
+        let is_recent = exit.and_then(|exit| exit.finished_at).is_some_and(|at| elapsed(at, now) <= JUST_NOW);
+        run.started.target.contains_key(&***name) && had_raise && is_recent
+    })?;
+
+    let container = container.to_string();
+    Some(UnhealthyPod { pod: pod.name.clone(), container, reason: "Restarting", needs_more_memory: false })
 }
 
 fn is_restarting(runs: &[RunSummary], name: &str, container: &ContainerView, now: Timestamp, within: Duration) -> bool {
