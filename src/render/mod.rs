@@ -103,8 +103,7 @@ pub(crate) fn reporter_at(position: Option<Position>, mode: Mode, streams: Strea
     view.position = position;
     let flags = streams.flags.clone();
     let detail = Detail::new(streams.is_wide, (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns)));
-    let place =
-        Place { columns: streams.stdout_columns, said: streams.said.clone(), is_in_sequence: position.is_some() };
+    let place = Place { columns: streams.stdout_columns, said: streams.said.clone(), position };
     select_reporter(mode, streams, view, Plain::new, Json::new, |sink| {
         Summary::new(sink, mode.color_stdout, flags, detail).at(place)
     })

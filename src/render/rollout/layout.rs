@@ -431,7 +431,7 @@ mod tests {
     fn a_run_of_a_sequence_shows_its_position() {
         let script = event_fixtures::healthy();
         let mut view = RunViewModel::default();
-        view.position = Some(Position { number: 1, count: 2 });
+        view.position = Some(Position { number: 1, count: 2, has_namesake: false });
         let now = script.events[0].0 + SignedDuration::from_secs(40);
         for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
             view.apply(*at, event);

@@ -32,7 +32,7 @@ impl RunViewModel {
         {
             line.add(TextStyle::Plain, format!(" · step {}/{}", self.shown.number(step), self.shown.count()));
         }
-        if let Some(Position { number, count }) = self.position {
+        if let Some(Position { number, count, .. }) = self.position {
             line.add(TextStyle::Plain, format!(" · workload {number} of {count}"));
         }
         if let Some(left) = self.estimated_time_left(now) {

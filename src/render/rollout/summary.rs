@@ -11,6 +11,7 @@ use jiff::Timestamp;
 
 use super::caveats::{Detail, ONE_REPLICA};
 use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
+use super::view_model::Position;
 use super::{change, checks, wording};
 use crate::core::analysis::evaluators::promql;
 use crate::core::model::resources::restrict_to_keys;
@@ -48,13 +49,13 @@ pub(crate) struct Summary {
 pub(crate) struct Place {
     pub columns: usize,
     pub said: Said,
-    /// The result of the whole sequence follows, with the details.
-    pub is_in_sequence: bool,
+    /// Set in a sequence, whose result follows with the details.
+    pub position: Option<Position>,
 }
 
 impl Default for Place {
     fn default() -> Self {
-        Self { columns: usize::MAX, said: Said::default(), is_in_sequence: false }
+        Self { columns: usize::MAX, said: Said::default(), position: None }
     }
 }
 
@@ -77,7 +78,7 @@ impl Summary {
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
         let lines = match self.detail {
-            Detail::Brief(_) if self.place.is_in_sequence => vec![self.outcome_line(result)],
+            Detail::Brief(_) if self.place.position.is_some() => vec![self.outcome_line(result)],
             Detail::Brief(columns) if result.outcome.is_success() && result.conclusion.is_validated() => {
                 self.brief_lines(result, columns)
             }
@@ -171,10 +172,13 @@ impl Summary {
     }
 
     fn workload_line(&self, result: &RunResult) -> Line {
+        field("workload", text::sanitize(&self.location(result)).into_owned())
+    }
+
+    fn location(&self, result: &RunResult) -> String {
         let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
-        let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
-        field("workload", text::sanitize(&location).into_owned())
+        format!("{} in namespace {}{context}", result.workload, result.workload.namespace)
     }
 
     fn command_lines<'a>(&self, commands: impl Iterator<Item = &'a Suggestion>) -> Vec<Line> {
@@ -194,7 +198,11 @@ impl Summary {
         if let Some((_, started)) = &self.started {
             message.push_str(&wording::uncovered_suffix(result, &started.steps, started.eligible));
         }
-        let name = if self.place.is_in_sequence { format!("{}: ", result.workload) } else { String::new() };
+        let name = match self.place.position {
+            Some(Position { has_namesake: true, .. }) => format!("{}: ", self.location(result)),
+            Some(_) => format!("{}: ", result.workload),
+            None => String::new(),
+        };
         Line::new().with(style, symbol).then(format!(" {}", text::sanitize(&name))).with(TextStyle::Strong, message)
     }
 

@@ -27,6 +27,8 @@ pub(crate) struct Position {
     /// Counted from 1.
     pub number: usize,
     pub count: usize,
+    /// Another workload of the sequence has the same name, in another namespace or context.
+    pub has_namesake: bool,
 }
 
 /// The displayed state of a run.

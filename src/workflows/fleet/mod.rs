@@ -104,12 +104,16 @@ async fn ask(workloads: &[Surveyed<'_>], options: Options<'_>) -> CommandResult<
 }
 
 fn assign_settings(workloads: &mut [Surveyed<'_>], view: View) {
-    let count = workloads.iter().filter(|surveyed| surveyed.is_pending()).count();
+    let pending = workloads.iter().filter(|surveyed| surveyed.is_pending());
+    let names = pending.map(|surveyed| surveyed.target.workload().to_string()).collect::<Vec<_>>();
+    let count = names.len();
+
     let pending = workloads.iter_mut().filter(|surveyed| surveyed.is_pending());
-    for (number, surveyed) in (1..).zip(pending) {
+    for ((number, surveyed), name) in (1..).zip(pending).zip(&names) {
+        let has_namesake = names.iter().filter(|other| *other == name).count() > 1;
         surveyed.target.setting = match view {
             View::Board => Setting::OnBoard,
-            View::EachRun if count > 1 => Setting::InSequence(Position { number, count }),
+            View::EachRun if count > 1 => Setting::InSequence(Position { number, count, has_namesake }),
             View::EachRun => Setting::Alone,
         };
     }
