@@ -22,7 +22,7 @@ use crate::cli::environment;
 use crate::cli::session::Session;
 use crate::cli::ui::printer::document;
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::streams::{stdout_columns, write_stderr};
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks};
 use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
@@ -34,7 +34,8 @@ use crate::core::record::persist::supports_policies;
 use crate::error::{CommandError, CommandResult};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::Mode;
-use crate::render::term::text::{sanitize, sanitize_json};
+use crate::render::term::style::Line;
+use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging};
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
 ///
@@ -167,7 +168,7 @@ pub(crate) async fn run(
     } else if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
-        write_table(&report, &kube.connection_flags(), out)?;
+        write_table(&report, &kube.connection_flags(), stdout_columns(), out)?;
     }
     Ok(exit_for(report.success))
 }
@@ -345,15 +346,17 @@ fn shadow_check(plugins: &BTreeSet<PathBuf>) -> Check {
     Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
 }
 
-fn write_table(report: &Report, flags: &ConnectionFlags, out: &mut dyn Write) -> io::Result<()> {
+fn write_table(report: &Report, flags: &ConnectionFlags, columns: usize, out: &mut dyn Write) -> io::Result<()> {
     for group in &report.groups {
         // The group is called "rights" in JSON, where names never change.
         let heading = if group.name == "rights" { "permissions" } else { group.name };
         writeln!(out, "{heading}\n{}", "-".repeat(heading.len()))?;
         for check in &group.checks {
-            writeln!(out, "{} {}", check.status.mark(), sanitize(&check.text))?;
+            let result = format!("{} {}", check.status.mark(), sanitize(&check.text));
+            writeln!(out, "{}", wrap_hanging(&result, columns))?;
             if let Some(hint) = &check.hint {
-                writeln!(out, "    {} [{}]", flags.show(hint.clone()), check.id)?;
+                let hint = Line::from("    ").then(flags.hint_line(hint.clone())).then(format!(" [{}]", check.id));
+                writeln!(out, "{}", hint.wrap(columns, false))?;
             }
         }
         writeln!(out)?;
@@ -413,7 +416,7 @@ mod tests {
             vec![Check::pass("a", "fine"), Check::warn("b", "odd", "do this"), Check::fail("c", "bad", "do that")];
         let report = Report::new(vec![Group { name: "cluster", checks }], None);
         let mut out = Vec::new();
-        write_table(&report, &ConnectionFlags::default(), &mut out).unwrap();
+        write_table(&report, &ConnectionFlags::default(), 80, &mut out).unwrap();
         insta::assert_snapshot!(String::from_utf8(out).unwrap(), @r"
         cluster
         -------

@@ -70,7 +70,8 @@ pub struct EvictArgs {
     /// Start the replacement of a Deployment's pod first
     ///
     /// Detaches the pod from its replica set, and evicts it once the replacement is available. A failure, --timeout or
-    /// Ctrl-C puts it back. A pod that cannot surge stays with required, which is the default, and is evicted with preferred.
+    /// Ctrl-C puts it back. A Deployment's pod that cannot surge stays with required, which is the default, and is evicted
+    /// with preferred. Other pods are evicted as usual.
     #[arg(long, value_name = "WHEN", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "required", hide_possible_values = true)]
     pub surge: Option<surge::SurgeFlag>,
     /// Only pods not at the last run's values

@@ -140,7 +140,7 @@ fn shell_words<'a>(words: impl Iterator<Item = &'a String>) -> String {
 
 fn parse_history(text: &str) -> Result<Duration, String> {
     let span = parse_duration(text)?;
-    if span < MIN_HISTORY { Err("must be at least 1d, to include a daily peak".to_owned()) } else { Ok(span) }
+    if span < MIN_HISTORY { Err("must be at least 1d".to_owned()) } else { Ok(span) }
 }
 
 pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {

@@ -210,7 +210,7 @@ impl StepPrinter<'_> {
                 let then = match (is_synced, &deploy) {
                     (true, None) => "",
                     (true, Some(_)) => "; then:",
-                    (false, _) => ", and deploy it in another terminal:",
+                    (false, _) => " and deploy in another terminal:",
                 };
                 vec![format!("{adopt} --hold"), format!("while that waits, merge the pull request{then}")]
             }

@@ -120,7 +120,7 @@ async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_the_merge() 
     let output = commit.current_dir(&team.tree.root).envs(GIT_ENV).stdin(values).output().unwrap();
     let steps = "git pull --ff-only kubectl kapr rollout -n shop --from git --verify --keep-going \
                  kubectl kapr adopt -n shop --from git --hold \
-                 while that waits, merge the pull request, and deploy it in another terminal: \
+                 while that waits, merge the pull request and deploy in another terminal: \
                  git switch main && git pull --ff-only && kubectl apply -f ./web.yaml";
     assert_has(&words(&String::from_utf8(output.stderr).unwrap()), &[steps]);
 }

@@ -1,7 +1,7 @@
 //! What holds for the output of every command in every transcript.
 //!
 //! A sentence has at least five words, and is compared without its label and the names of its workloads. Rows of tables,
-//! commands, manifests and diffs are no sentences.
+//! the rows of pods, lists of changed values, commands, manifests and diffs are no sentences.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -78,7 +78,9 @@ fn repeated_sentences(output: &[String]) -> Vec<String> {
     for paragraph in paragraphs(output) {
         // A field has one gap after its label, and a row has several.
         let cells = paragraph.split("  ").filter(|cell| !cell.is_empty()).collect::<Vec<_>>();
-        let is_data = cells.len() > 2 || paragraph.starts_with(['|', '#', '+', '-']) || has_command(&paragraph);
+        let is_pod_row = cells.len() == 2 && paragraph.starts_with(['✔', '⚠', '✖']);
+        let is_row = cells.len() > 2 || is_pod_row || paragraph.starts_with(['|', '#', '+', '-']);
+        let is_data = is_row || paragraph.contains('→') || has_command(&paragraph);
         let Some(prose) = cells.last().filter(|_| !is_data) else { continue };
 
         let sentences = without_prefixes(prose.trim()).split(". ").map(|sentence| sentence.trim_end_matches('.'));

@@ -187,7 +187,7 @@ fn a_file_stands_only_for_exactly_its_workloads(#[case] committed: &[&str], #[ca
 ])]
 #[case::another_forge(false, &[
     "kubectl kapr adopt -n shop --from git --hold",
-    "while that waits, merge the pull request, and deploy it in another terminal:",
+    "while that waits, merge the pull request and deploy in another terminal:",
     "git switch main && git pull --ff-only && kubectl apply -k .",
 ])]
 fn what_nothing_syncs_is_deployed_from_the_result_of_the_merge(#[case] can_be_github: bool, #[case] want: &[&str]) {
