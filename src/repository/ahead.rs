@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::discovery::lookup::Lookup;
 use super::discovery::pipeline::{ParentStage, narrow};
-use super::edit::forecast::{Forecast, Verdict};
+use super::edit::forecast::{EditForecast, Verdict};
 use super::edit::search::place;
 use super::files::{Edits, Snapshot};
 use super::live::LiveSource;
@@ -33,7 +33,7 @@ pub(crate) struct Request {
 
 /// A forecast whose predictions are in the cache.
 pub(crate) struct PredictedRender {
-    forecast: Forecast,
+    forecast: EditForecast,
     /// One workload of its source.
     request: Request,
     /// The edits that it starts from.
@@ -176,7 +176,7 @@ impl Repository {
             }
         };
         if containers > 1
-            && let Some(mut forecast) = Forecast::of(&first, &selected)
+            && let Some(mut forecast) = EditForecast::of(&first, &selected)
         {
             let mut verdict = Verdict::Corrected;
             while verdict == Verdict::Corrected {
@@ -203,7 +203,7 @@ impl Repository {
         &self,
         requests: &[&Request],
         options: &PlacementOptions,
-        forecast: Option<&Forecast>,
+        forecast: Option<&EditForecast>,
         on_done: impl Fn(),
     ) -> Edits {
         let mut edits = self.edits.clone();

@@ -22,7 +22,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
 use crate::repository::git::Git;
 use crate::workflows::branch::forecast::{Source, Watched, unless_stopped, unrendered};
-use crate::workflows::branch::reach::Reach;
+use crate::workflows::branch::reach::DeployReach;
 use crate::workflows::branch::{BranchReader, combined};
 
 const REFUSAL: &str = "the command was not run";
@@ -54,7 +54,7 @@ impl<'a> Outlook<'a> {
         args: &AdoptArgs,
         session: &'a Session,
         checkout: Option<&'a WorkTree>,
-        reach: &'a Reach,
+        reach: &'a DeployReach,
     ) -> CommandResult<Self> {
         let proposals = match checkout {
             Some(checkout) => proposals(args, checkout, reach).await,
@@ -64,7 +64,8 @@ impl<'a> Outlook<'a> {
         let wanted = &reach.selected | &proposed;
         let reader = checkout.map(|checkout| &checkout.reader);
         let workloads =
-            Box::pin(Reach { proposed, precedes_deploy: true, ..reach.clone() }.forecast(session, reader)).await?;
+            Box::pin(DeployReach { proposed, precedes_deploy: true, ..reach.clone() }.forecast(session, reader))
+                .await?;
         let mut outlook = Self { session, checkout, workloads, selected: &reach.selected };
         let Some(checkout) = checkout else { return Ok(outlook) };
 
@@ -234,7 +235,7 @@ impl Watched {
 }
 
 /// Those of the checkout's commits, newest first, and then those of the files. Only `-f` has any.
-async fn proposals(args: &AdoptArgs, WorkTree { git, .. }: &WorkTree, reach: &Reach) -> Vec<Proposal> {
+async fn proposals(args: &AdoptArgs, WorkTree { git, .. }: &WorkTree, reach: &DeployReach) -> Vec<Proposal> {
     if args.selection.filename.is_empty() {
         return Vec::new();
     }

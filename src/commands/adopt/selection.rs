@@ -24,7 +24,7 @@ use crate::core::review::proposal::Proposal;
 use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
-use crate::workflows::branch::reach::Reach;
+use crate::workflows::branch::reach::DeployReach;
 use crate::workflows::branch::{Chosen, merge};
 use crate::workflows::selection::{
     Listed, list_in_scope, matching, no_match, none_readable, recorded, scope_name, workloads,
@@ -33,9 +33,9 @@ use crate::workflows::selection::{
 #[derive(Default)]
 pub(super) struct Selection<'a> {
     pub workloads: Vec<SelectedWorkload<'a>>,
-    /// See [`merge::Merge::waiting`].
+    /// See [`merge::AllowedMerge::waiting`].
     pub waiting: Vec<String>,
-    /// By label. See [`merge::Merge::not_held`].
+    /// By label. See [`merge::AllowedMerge::not_held`].
     pub not_held: BTreeMap<String, ContainerResources>,
     /// One for each cluster.
     pub clusters: Vec<SelectedCluster<'a>>,
@@ -46,7 +46,7 @@ pub(super) struct Selection<'a> {
 pub(super) struct SelectedCluster<'a> {
     pub session: &'a Session,
     pub snapshot: Rc<Snapshot>,
-    pub reach: Reach,
+    pub reach: DeployReach,
 }
 
 pub(super) struct SelectedWorkload<'a> {
@@ -82,7 +82,13 @@ impl Snapshot {
 }
 
 impl<'a> Selection<'a> {
-    fn add(&mut self, session: &'a Session, snapshot: Rc<Snapshot>, workloads: Vec<WorkloadRef>, mut reach: Reach) {
+    fn add(
+        &mut self,
+        session: &'a Session,
+        snapshot: Rc<Snapshot>,
+        workloads: Vec<WorkloadRef>,
+        mut reach: DeployReach,
+    ) {
         reach.selected.extend(workloads.iter().cloned());
         reach.namespaces.extend(workloads.iter().map(|workload| workload.namespace.clone()));
         let selected =
@@ -117,7 +123,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
     let mut selection = Selection::default();
     let mut exists = false;
     for session in sessions {
-        let mut reach = Reach::default();
+        let mut reach = DeployReach::default();
         let Listed { items: mut workloads, unread } =
             Box::pin(listed(args, session, sessions.len() > 1, &mut reach)).await?;
         selection.is_partial |= unread.report(session);
@@ -173,7 +179,7 @@ async fn listed(
     args: &AdoptArgs,
     session: &Session,
     has_other_clusters: bool,
-    reach: &mut Reach,
+    reach: &mut DeployReach,
 ) -> CommandResult<Listed<WorkloadRef>> {
     let selection = &args.selection;
     if selection.all {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::CommitArgs;
-use super::next_steps::Checkout;
+use super::next_steps::CommitBranch;
 use super::output::CommitItem;
 use super::revert::Reverted;
 use crate::cli::environment::signals::Signals;
@@ -125,7 +125,7 @@ impl Chooser<'_> {
     }
 
     async fn is_on_deployed_branch(&self, item: &CommitItem) -> bool {
-        let checkout = Checkout::read(self.git, self.session.connection_flags.clone(), &[]).await;
+        let checkout = CommitBranch::read(self.git, self.session.connection_flags.clone(), &[]).await;
         checkout.deployed_branch([&item.placement.deploy]).is_some()
     }
 

@@ -31,7 +31,7 @@ use clap::{Args, ValueHint};
 
 use self::choice::Chooser;
 use self::edits::{Edits, plan_edits};
-use self::next_steps::{Checkout, Committed};
+use self::next_steps::{CommitBranch, CommittedWorkload};
 use self::output::{CommitItem, Refused};
 use self::progress::Tally;
 use self::revert::Reverted;
@@ -303,12 +303,12 @@ async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items
 /// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
 async fn report_unchanged(chooser: &Chooser<'_>, items: &[CommitItem], refused: &[Refused]) -> CommandResult<()> {
     let Chooser { args, session, git, .. } = *chooser;
-    let checkout = Checkout::read_with_files(git, session, args, items).await;
+    let checkout = CommitBranch::read_with_files(git, session, args, items).await;
     let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.is_readable;
     let waiting = items.iter().filter(|item| {
         (!item.is_adopted && is_reviewed(item)) || item.undo.as_ref().is_some_and(|undo| !undo.steps.is_empty())
     });
-    let waiting = waiting.map(Committed::in_git).collect::<Vec<_>>();
+    let waiting = waiting.map(CommittedWorkload::in_git).collect::<Vec<_>>();
     let has_steps = !waiting.is_empty() || args.selection.is_git();
 
     let branch = if has_steps { Box::pin(chooser.whole_branch(&checkout, items)).await? } else { None };
@@ -326,7 +326,7 @@ async fn confirm_and_commit(
     refused: &[Refused],
 ) -> CommandResult<bool> {
     let Chooser { args, session, git, .. } = *chooser;
-    let checkout = Checkout::read_with_files(git, session, args, items).await;
+    let checkout = CommitBranch::read_with_files(git, session, args, items).await;
     let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
     let mut unvalidated = changed.iter().filter(|item| item.evidence.needs_branch());
     if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {
@@ -366,7 +366,7 @@ async fn confirm_and_commit(
         output::print(session, git, items, refused, known, || output::oneline_log(items, &args.subject_prefix))?;
         branch = state?;
     }
-    let committed = items.iter().filter_map(Committed::of).collect::<Vec<_>>();
+    let committed = items.iter().filter_map(CommittedWorkload::of).collect::<Vec<_>>();
     write_stderr(&admission::unless_objected(items, checkout.steps_for(branch.as_ref(), &committed, args)));
     Ok(true)
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::Committed;
+use super::CommitFiles;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::files::{folder, is_kustomization};
 use crate::repository::json;
@@ -11,7 +11,7 @@ use crate::repository::render::build::Build;
 
 const KINDS: [&str; 2] = ["HorizontalPodAutoscaler", "ScaledObject"];
 
-impl Committed {
+impl CommitFiles {
     /// Those in the output of the workload's build. A plain manifest is rendered alone, so the files beside it count too.
     pub(super) fn autoscalers(&self, workload: &WorkloadRef, leaf: &Build, output: &Output) -> Vec<Value> {
         let rendered = output.objects.iter().filter(|object| scales(object, workload)).cloned().collect::<Vec<_>>();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Committed, Rendition, SourceQuery};
+use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::repository::deploy::{DeployMethod, health_check};
 use crate::repository::edit::order::is_unsynced;
@@ -16,7 +16,7 @@ pub(crate) struct Delivery {
     pub health_check: Option<Duration>,
 }
 
-impl Committed {
+impl CommitFiles {
     /// `changed`: the files that the branch changes.
     pub(crate) fn delivery(&self, query: &SourceQuery, rendition: &Rendition, changed: &BTreeSet<String>) -> Delivery {
         let live_values = query.live_values();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Committed, Rendition, SourceQuery};
+use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::ContainerResources;
 use crate::repository::consumers::Consumers;
 use crate::repository::discovery::lookup::Lookup;
@@ -20,7 +20,7 @@ pub(crate) struct Before {
     pub with_resources: BTreeSet<String>,
 }
 
-impl Committed {
+impl CommitFiles {
     pub(crate) fn texts(&self, files: &BTreeSet<String>) -> Edits {
         let text = |file: &String| self.snapshot().text(file).unwrap_or_default().into_owned();
         files.iter().filter(|file| is_yaml(file)).map(|file| (file.clone(), text(file))).collect()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::objects::{Objects, RenderedObject};
-use super::{Committed, Rendition, SourceQuery};
+use super::{CommitFiles, Rendition, SourceQuery};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::narrow;
@@ -33,7 +33,7 @@ impl Environments {
     }
 }
 
-impl Committed {
+impl CommitFiles {
     /// Like [`Self::objects_reading`], as each declared owner deploys them.
     pub(crate) fn deployed_objects(&self, files: &BTreeSet<String>) -> Objects {
         let mut by_entry = BTreeMap::<&String, Vec<_>>::new();

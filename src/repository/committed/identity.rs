@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::{Committed, SourceQuery};
+use super::{CommitFiles, SourceQuery};
 use crate::repository::error::PlacementError;
 use crate::repository::identify::Source;
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
-impl Committed {
+impl CommitFiles {
     /// Whether the commit may have a source of the workload, for which nothing but the kind and name speaks.
     pub(crate) fn matches_only_by_name(&self, query: &SourceQuery) -> bool {
         let live_values = query.live_values();

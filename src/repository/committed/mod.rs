@@ -59,7 +59,7 @@ use crate::repository::identify::Source;
 
 /// The files of one commit. Its methods block while renderers run.
 #[derive(Debug)]
-pub(crate) struct Committed {
+pub(crate) struct CommitFiles {
     catalog: Catalog,
     no_edits: Edits,
     /// Read when a branch changes a source.
@@ -126,7 +126,7 @@ fn container_values(workload: &Value) -> ContainerResources {
     json::containers(workload).map(entry).collect()
 }
 
-impl Committed {
+impl CommitFiles {
     /// `remotes`: the URLs of the git remotes.
     pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         Self { catalog: Catalog::new(files, renderer, remotes), no_edits: Edits::new(), consumers: OnceLock::new() }

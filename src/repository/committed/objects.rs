@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use serde_json::Value;
 
 use super::update::new_pods_of;
-use super::{Committed, Rendition, resource_changes};
+use super::{CommitFiles, Rendition, resource_changes};
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
@@ -181,7 +181,7 @@ impl RenderedObject {
     }
 }
 
-impl Committed {
+impl CommitFiles {
     /// The files of the whole build that has rendered a workload, and the kustomizations that list its owners. Such a
     /// kustomization may list the workload too, which is no second workload.
     pub(crate) fn inputs_of(&self, rendition: &Rendition) -> BTreeSet<String> {

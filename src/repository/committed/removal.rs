@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::objects::Documents;
-use super::{Committed, Rendition, SourceQuery};
+use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::path::is_unambiguous;
 use crate::repository::discovery::application_set::is_application_set;
@@ -16,7 +16,7 @@ use crate::repository::live::OwnerKind;
 use crate::repository::render::build::Build;
 use crate::repository::render::objects;
 
-impl Committed {
+impl CommitFiles {
     /// For a workload that this commit does not render. `before` has the changed files as they were at `earlier`.
     pub(crate) fn proves_removal(&self, query: &SourceQuery, earlier: &Rendition, before: &Documents) -> bool {
         let snapshot = self.snapshot();

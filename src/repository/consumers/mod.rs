@@ -70,7 +70,7 @@ impl fmt::Display for Consumer {
 
 /// What an edit does to the output of a build.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Reach {
+pub(crate) enum EditReach {
     Changed,
     Unchanged,
     /// The build cannot be rendered, or is not another environment's.
@@ -105,7 +105,7 @@ impl Consumers {
         lookup: &Lookup<'_>,
         selected: &Source,
         file: &str,
-        differs: &dyn Fn(&Build) -> Reach,
+        differs: &dyn Fn(&Build) -> EditReach,
     ) -> Vec<Consumer> {
         let edited = EditedFile::new(lookup, selected, file, differs);
         let names = edited.names();
@@ -167,7 +167,7 @@ enum Route {
 struct EditedFile<'a> {
     lookup: &'a Lookup<'a>,
     selected: &'a Source,
-    differs: &'a dyn Fn(&Build) -> Reach,
+    differs: &'a dyn Fn(&Build) -> EditReach,
     routes: Vec<(String, Route)>,
     /// The files that this workload is rendered from.
     own_inputs: BTreeSet<String>,
@@ -175,7 +175,7 @@ struct EditedFile<'a> {
 }
 
 impl<'a> EditedFile<'a> {
-    fn new(lookup: &'a Lookup<'a>, selected: &'a Source, file: &str, differs: &'a dyn Fn(&Build) -> Reach) -> Self {
+    fn new(lookup: &'a Lookup<'a>, selected: &'a Source, file: &str, differs: &'a dyn Fn(&Build) -> EditReach) -> Self {
         let (catalog, files) = (lookup.catalog, lookup.snapshot.files);
         let mut routes = vec![(file.to_owned(), Route::File)];
         routes.extend(files.links_to(file).into_iter().map(|link| (link.to_owned(), Route::File)));
@@ -253,7 +253,8 @@ impl<'a> EditedFile<'a> {
                     }
                     Action::Downloads if certainty == Match::Certain => Usage::Downloads,
                     // A script that renders another overlay is accounted for if the overlay does not change.
-                    _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Reach::Unchanged) => {
+                    _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == EditReach::Unchanged) =>
+                    {
                         continue;
                     }
                     Action::Reads if text.mentions_deploying && !is_owned => Usage::MayDeploy,
@@ -338,10 +339,10 @@ impl<'a> EditedFile<'a> {
     }
 
     /// What the edit does to a kustomization, unless it is this workload's.
-    fn other_overlay(&self, kustomization: &str) -> Reach {
+    fn other_overlay(&self, kustomization: &str) -> EditReach {
         let is_own = |build: &Build| matches!(build, Build::Manifests(own) if own.entries.iter().any(|entry| entry == kustomization));
         if self.selected.resolved.builds().any(is_own) {
-            Reach::Unknown
+            EditReach::Unknown
         } else {
             (self.differs)(&Build::of_file(kustomization))
         }
@@ -359,9 +360,9 @@ impl<'a> EditedFile<'a> {
         let other_build = match route {
             Route::Kustomization(file) => self.other_overlay(file),
             Route::File | Route::Chart => self.other_release(text, statement, reference, route),
-            Route::Directory | Route::Ancestor => Reach::Unknown,
+            Route::Directory | Route::Ancestor => EditReach::Unknown,
         };
-        if other_build == Reach::Unchanged {
+        if other_build == EditReach::Unchanged {
             return None;
         }
         // `.` is the root only if the command does not run in another directory.
@@ -372,18 +373,18 @@ impl<'a> EditedFile<'a> {
             return Some((Usage::MayDeploy, None));
         }
         let is_elsewhere =
-            other_build == Reach::Changed && reference.is_fixed || destination.is_other_than(&self.own_destination);
+            other_build == EditReach::Changed && reference.is_fixed || destination.is_other_than(&self.own_destination);
         Some((if is_elsewhere { Usage::DeploysElsewhere } else { Usage::MayDeploy }, Some(destination)))
     }
 
     /// For a helm command with values files that this release does not have: whether its output changes.
-    fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> Reach {
-        let Build::Helm(own) = &self.selected.resolved.leaf else { return Reach::Unknown };
+    fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> EditReach {
+        let Build::Helm(own) = &self.selected.resolved.leaf else { return EditReach::Unknown };
         let (snapshot, file) = (self.lookup.snapshot, &self.routes[0].0);
         // One list of values files for each file that a variable in a path may stand for.
         let mut variants = vec![Vec::<String>::new()];
         for index in helm_values(statement) {
-            let Some(values) = Reference::at(text, statement, index) else { return Reach::Unknown };
+            let Some(values) = Reference::at(text, statement, index) else { return EditReach::Unknown };
             let mut found = values.files(snapshot.files);
             if index == reference.index {
                 found = vec![file.clone()];
@@ -411,14 +412,14 @@ impl<'a> EditedFile<'a> {
         let others = variants.into_iter().map(build).filter(is_other).collect::<Vec<_>>();
         let changes = |other: &HelmBuild| {
             !matches!(other.chart, ChartSource::Local(_))
-                || (self.differs)(&Build::Helm(other.clone())) != Reach::Unchanged
+                || (self.differs)(&Build::Helm(other.clone())) != EditReach::Unchanged
         };
         if others.iter().any(changes) {
-            Reach::Changed
+            EditReach::Changed
         } else if others.len() == count {
-            Reach::Unchanged
+            EditReach::Unchanged
         } else {
-            Reach::Unknown
+            EditReach::Unknown
         }
     }
 }

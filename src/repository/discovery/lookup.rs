@@ -12,7 +12,7 @@ use super::pipeline::{Pipeline, ResolvedPipeline};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
-use crate::repository::edit::forecast::Forecast;
+use crate::repository::edit::forecast::EditForecast;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, join};
 use crate::repository::json::{self, JsonPath, string};
@@ -32,7 +32,7 @@ pub(crate) struct Lookup<'a> {
     pub desired: &'a ContainerResources,
     pub options: &'a PlacementOptions,
     /// Only set while rendering ahead, whose placements are discarded.
-    pub forecast: Option<&'a Forecast>,
+    pub forecast: Option<&'a EditForecast>,
 }
 
 impl<'a> Lookup<'a> {

@@ -32,7 +32,7 @@ use crate::repository::render::helm::user_values;
 use crate::repository::render::variants::{Effect, Field, Variants};
 use crate::repository::render::{Output, RenderKey};
 
-pub(crate) struct Forecast {
+pub(crate) struct EditForecast {
     pipeline: Pipeline,
     /// The build before the edits, with its key and its output.
     build: Build,
@@ -70,7 +70,7 @@ pub(crate) enum Verdict {
     Failed,
 }
 
-impl Forecast {
+impl EditForecast {
     /// `None` unless the source renders completely.
     pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Option<Self> {
         let build = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());

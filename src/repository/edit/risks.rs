@@ -9,7 +9,7 @@ use super::verify::Verifier;
 
 use crate::core::model::suggestion::Hint;
 
-use crate::repository::consumers::{Consumer, Consumers, Reach, Usage};
+use crate::repository::consumers::{Consumer, Consumers, EditReach, Usage};
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
@@ -158,9 +158,9 @@ impl Risks {
         let Verifier { lookup, selected, .. } = verifier;
         let new_tree = Snapshot { edits, ..lookup.snapshot };
         let differs = |build: &Build| match verifier.build_differs(build, build, new_tree, edited) {
-            Ok(true) => Reach::Changed,
-            Ok(false) => Reach::Unchanged,
-            Err(_) => Reach::Unknown,
+            Ok(true) => EditReach::Changed,
+            Ok(false) => EditReach::Unchanged,
+            Err(_) => EditReach::Unknown,
         };
         for file in edited {
             let mut found = consumers.of(lookup, selected, file, &differs);

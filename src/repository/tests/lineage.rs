@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::repository::committed::lineage::Comparison;
-use crate::repository::committed::{Committed, SourceQuery, objects};
+use crate::repository::committed::{CommitFiles, SourceQuery, objects};
 
 const SET: &str = "apiVersion: argoproj.io/v1alpha1
 kind: ApplicationSet
@@ -19,8 +19,8 @@ spec:
       source: {path: web, targetRevision: v1, helm: {valuesObject: {tag: old, memory: 1Gi}}}
 ";
 
-pub(super) fn committed(tree: &WorkTree) -> Committed {
-    Committed::new(
+pub(super) fn committed(tree: &WorkTree) -> CommitFiles {
+    CommitFiles::new(
         Files::read(tree.directory.path(), tree.names.clone()),
         Renderer::new(tree.tools.clone()).unwrap(),
         &[],

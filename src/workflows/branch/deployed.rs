@@ -36,7 +36,7 @@ pub(crate) struct Deployed {
     /// The submodules among them, whose contents kapr does not read.
     pub submodules: Vec<String>,
     /// Set if the deployed branch is ahead of the merge base, and the two merge without a conflict.
-    pub merge: Option<Merge>,
+    pub merge: Option<MergeResult>,
     /// The two do not merge.
     pub has_conflict: bool,
     /// Set if the work has started from another branch, whose commits a merge would bring too.
@@ -49,7 +49,7 @@ pub(crate) struct Deployed {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Merge {
+pub(crate) struct MergeResult {
     pub tree: String,
     /// The files in which it differs from the deployed branch.
     pub changed: BTreeSet<String>,
@@ -192,7 +192,7 @@ impl Deployed {
         let changed = git.changed_files(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };
         let merge = match tree {
-            Some(tree) => Some(Merge { changed: git.changed_files(&branch.commit, &tree).await?, tree }),
+            Some(tree) => Some(MergeResult { changed: git.changed_files(&branch.commit, &tree).await?, tree }),
             None => None,
         };
         // An old git cannot try any merge.

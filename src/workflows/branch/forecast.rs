@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::Deployed;
-use super::reach::Reach;
+use super::reach::DeployReach;
 use super::{BranchReader, Identity, MAX_NAMES, Reading};
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::base::name_list::name_list;
@@ -30,7 +30,7 @@ pub(crate) struct Watched {
     pub live: WorkloadView,
     pub running: Running,
     /// `None` if nothing was rendered for it.
-    pub forecast: Option<Forecast>,
+    pub forecast: Option<DeployForecast>,
     /// Why its source could not be rendered.
     pub problem: Option<String>,
     pub source: Source,
@@ -49,7 +49,7 @@ pub(crate) enum Source {
     Concerned,
 }
 
-pub(crate) struct Forecast {
+pub(crate) struct DeployForecast {
     pub template: ContainerResources,
     /// The values of the deployed branch.
     pub deployed: ContainerResources,
@@ -125,7 +125,7 @@ impl BranchReader {
         &self,
         session: &Session,
         all: &mut [Watched],
-        reach: &Reach,
+        reach: &DeployReach,
     ) -> CommandResult<()> {
         read_sources_ahead(session, all.iter().map(|watched| &watched.live.reference)).await;
         for watched in all {
@@ -139,7 +139,7 @@ impl BranchReader {
         Ok(())
     }
 
-    async fn forecast(&self, watched: &mut Watched, reach: &Reach) -> CommandResult<()> {
+    async fn forecast(&self, watched: &mut Watched, reach: &DeployReach) -> CommandResult<()> {
         let workload = &watched.live.reference;
         let mut reading = Box::pin(self.read_with_owners(workload)).await?.reading;
         // A check of the branch, such as of its merge base, may have failed while the manifest itself can be compared.
@@ -181,7 +181,7 @@ impl BranchReader {
 
         let values = &source.values;
         let template = watched.running.applied(values.after_merge(), &values.deployed);
-        watched.forecast = Some(Forecast {
+        watched.forecast = Some(DeployForecast {
             findings: self.compare_deploy(workload, &watched.running, &values.deployed, &template).await?,
             changes_template: true,
             changes_other_fields: !values.other_changes.is_empty(),
@@ -195,7 +195,7 @@ impl BranchReader {
     }
 
     /// For a manifest that the checkout is not known to change.
-    async fn forecast_unchanged(&self, watched: &mut Watched, reach: &Reach) -> CommandResult<()> {
+    async fn forecast_unchanged(&self, watched: &mut Watched, reach: &DeployReach) -> CommandResult<()> {
         let Watched { live, running, .. } = &*watched;
         let workload = &live.reference;
         let is_selected = reach.selects(workload);
@@ -236,7 +236,7 @@ impl BranchReader {
         if watched.source == Source::Absent {
             watched.source = if is_selected { Source::Concerned } else { Source::Unconcerned };
         }
-        watched.forecast = is_wanted.then(|| Forecast {
+        watched.forecast = is_wanted.then(|| DeployForecast {
             findings,
             changes_template: false,
             changes_other_fields: false,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::deployed::Deployed;
-use super::reach::Reach;
+use super::reach::DeployReach;
 use super::{BranchReader, Survey};
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::selection::SelectionArgs;
@@ -18,11 +18,11 @@ use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
 
 /// A merge that may go ahead.
-pub(crate) struct Merge {
+pub(crate) struct AllowedMerge {
     pub to_hold: Vec<WorkloadRef>,
     /// The workloads that get new values without a hold, so that the merge replaces their pods, with those values.
     pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
-    pub reach: Reach,
+    pub reach: DeployReach,
     pub git: Git,
     pub reader: BranchReader,
     /// On the deployed branch, a line for each workload whose validated values wait on another one.
@@ -38,7 +38,7 @@ pub(crate) async fn check(
     args: &GitArgs,
     session: &Session,
     allow_unhealthy: bool,
-) -> CommandResult<Merge> {
+) -> CommandResult<AllowedMerge> {
     let session = &session.snapshot();
     let gate = Gate::Merge { require_canary: args.require_canary };
     let (git, reader) = args.open(session).await?;
@@ -73,7 +73,7 @@ pub(crate) async fn check(
     still_held.retain(|one| !to_hold.contains(one));
 
     let reach = survey.reach();
-    Ok(Merge { to_hold, not_held, reach, git, reader, waiting, still_held, is_partial: survey.is_partial })
+    Ok(AllowedMerge { to_hold, not_held, reach, git, reader, waiting, still_held, is_partial: survey.is_partial })
 }
 
 /// Those that the branch changes, or may have changed if it is merged already. Any other hold may be another team's, and

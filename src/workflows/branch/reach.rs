@@ -1,4 +1,4 @@
-//! The workloads that a deploy can reach, each with its forecast. `plan`, `rollout` and `adopt` all ask [`Reach::forecast`].
+//! The workloads that a deploy can reach, each with its forecast. `plan`, `rollout` and `adopt` all ask [`DeployReach::forecast`].
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::workflows::selection::list_in_scope;
 
 /// What the selection says about one cluster.
 #[derive(Clone, Default)]
-pub(crate) struct Reach {
+pub(crate) struct DeployReach {
     pub selected: BTreeSet<WorkloadRef>,
     pub chosen: Chosen,
     /// Those that the selection covers.
@@ -36,7 +36,7 @@ pub(crate) struct Reach {
     pub decided_files: BTreeSet<String>,
 }
 
-impl Reach {
+impl DeployReach {
     pub(super) fn selects(&self, workload: &WorkloadRef) -> bool {
         self.selected.contains(workload) || self.of_files.iter().any(|proposal| proposal.workload == *workload)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
-use super::reach::Reach;
+use super::reach::DeployReach;
 use super::{BranchReader, Chosen, Identity, Reading, Survey};
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::{Session, read_concurrently};
@@ -164,9 +164,9 @@ impl Survey {
     }
 
     /// What the selection says about the reach of the merge.
-    pub(super) fn reach(&self) -> Reach {
+    pub(super) fn reach(&self) -> DeployReach {
         let namespaces = self.namespaces_with_sources().into_iter().map(str::to_owned).collect();
-        Reach { namespaces, chosen: self.chosen.clone(), ..Reach::default() }
+        DeployReach { namespaces, chosen: self.chosen.clone(), ..DeployReach::default() }
     }
 
     /// Whether the selection may span namespaces, so that a workload is shown with its namespace.

@@ -1,7 +1,7 @@
 //! The facts of a review branch, from which `core::review::steps` plans. They come from this command's commits, or from
 //! the whole branch if it has others.
 
-use super::{Checkout, Committed, branch_name};
+use super::{CommitBranch, CommittedWorkload, branch_name};
 use crate::cli::args::git::GitArgs;
 use crate::cli::ui::progress::during;
 use crate::commands::commit::CommitArgs;
@@ -26,7 +26,7 @@ impl Chooser<'_> {
     /// The branch after the commits. `None` if it has no others.
     pub(crate) async fn whole_branch(
         &self,
-        checkout: &Checkout,
+        checkout: &CommitBranch,
         items: &[CommitItem],
     ) -> CommandResult<Option<BranchState>> {
         let Self { args, session, .. } = *self;
@@ -52,9 +52,14 @@ impl Chooser<'_> {
     }
 }
 
-impl Checkout {
+impl CommitBranch {
     /// Those of the whole branch if it is known, and otherwise those of the `items`.
-    pub(crate) fn steps_for(&self, state: Option<&BranchState>, items: &[Committed<'_>], args: &CommitArgs) -> String {
+    pub(crate) fn steps_for(
+        &self,
+        state: Option<&BranchState>,
+        items: &[CommittedWorkload<'_>],
+        args: &CommitArgs,
+    ) -> String {
         match state {
             Some(state) => self.with_evictions(self.steps_of_branch(state, items, args), items),
             None if items.is_empty() => String::new(),
@@ -67,7 +72,7 @@ impl Checkout {
         }
     }
 
-    fn steps_of_branch(&self, state: &BranchState, items: &[Committed<'_>], args: &CommitArgs) -> Vec<String> {
+    fn steps_of_branch(&self, state: &BranchState, items: &[CommittedWorkload<'_>], args: &CommitArgs) -> Vec<String> {
         let has_tried_to_drop = args.drop_blocked && args.selection.workload.is_empty();
         let stage = if state.stage == BranchStage::Blocked && has_tried_to_drop {
             BranchStage::StillBlocked
@@ -103,7 +108,7 @@ impl Checkout {
     }
 
     /// For a branch that has only these commits, or that cannot be read.
-    pub(super) fn steps_of_commits(&self, items: &[Committed<'_>]) -> Vec<String> {
+    pub(super) fn steps_of_commits(&self, items: &[CommittedWorkload<'_>]) -> Vec<String> {
         let needs_canary = items.iter().any(|item| item.proposed.is_some());
         let stage = if needs_canary { BranchStage::NeedsCanary } else { BranchStage::Ready };
         let synced = self.synced(items.iter().map(|item| item.deploy)).into_iter().find(|revision| *revision != HEAD);
@@ -133,7 +138,7 @@ impl Checkout {
         lines
     }
 
-    fn commands_for(&self, items: &[Committed<'_>]) -> BranchCommands {
+    fn commands_for(&self, items: &[CommittedWorkload<'_>]) -> BranchCommands {
         if let Some(first) = items.first().filter(|_| self.is_readable) {
             let is_wide = spans_namespaces(items.iter().map(|item| item.workload));
             return BranchCommands::from_git(Scope::of((!is_wide).then_some(&first.workload.namespace)));

@@ -29,7 +29,7 @@ use crate::workflows::recommendations::reusable_files;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The branch that has the commits.
-pub(super) struct Checkout {
+pub(super) struct CommitBranch {
     pub tree: WorkTree,
     /// `None` for a detached HEAD.
     pub branch: Option<String>,
@@ -46,7 +46,7 @@ pub(super) struct Checkout {
 }
 
 /// A workload whose values were committed.
-pub(super) struct Committed<'a> {
+pub(super) struct CommittedWorkload<'a> {
     workload: &'a WorkloadRef,
     commit: &'a str,
     deploy: &'a DeployMethod,
@@ -63,7 +63,7 @@ pub(super) struct Committed<'a> {
     eviction: Option<Suggestion>,
 }
 
-impl<'a> Committed<'a> {
+impl<'a> CommittedWorkload<'a> {
     /// `None` if nothing was committed for the workload.
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         // The values of an earlier `commit -f` are deployed with this one.
@@ -101,7 +101,7 @@ impl<'a> Committed<'a> {
     }
 }
 
-impl Checkout {
+impl CommitBranch {
     /// Like [`Self::read`], with the files of `-f`, which only the next steps need.
     pub(super) async fn read_with_files(git: &Git, session: &Session, args: &CommitArgs, items: &[CommitItem]) -> Self {
         let checkout = Self::read(git, session.connection_flags.clone(), items).await;
@@ -164,7 +164,7 @@ impl Checkout {
     }
 
     /// The canary that proposed values need, without `--from git`.
-    fn canary(&self, items: &[Committed<'_>]) -> Vec<Suggestion> {
+    fn canary(&self, items: &[CommittedWorkload<'_>]) -> Vec<Suggestion> {
         let proposals = items.iter().filter_map(|item| Some((item.workload, item.proposed?)));
         let by_name = Suggestion::kapr("rollout").on_each(proposals.clone().map(|(workload, _)| workload));
         let rollouts = match by_name.and_then(|rollout| self.files.as_ref()?.read_by(rollout)) {
@@ -176,11 +176,11 @@ impl Checkout {
         rollouts.into_iter().map(|rollout| rollout.with_flags(" --verify")).collect()
     }
 
-    pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
+    pub(super) fn next_steps(&self, items: &[CommittedWorkload<'_>]) -> String {
         self.with_evictions(self.deploy_steps(items), items)
     }
 
-    fn with_evictions(&self, mut steps: Vec<String>, items: &[Committed<'_>]) -> String {
+    fn with_evictions(&self, mut steps: Vec<String>, items: &[CommittedWorkload<'_>]) -> String {
         let evictions = items.iter().filter_map(|item| item.eviction.clone()).collect::<Vec<_>>();
         if !evictions.is_empty() {
             steps.push("After the deploy, move the pods that do not fit. They need a node with room:".to_owned());
@@ -189,7 +189,7 @@ impl Checkout {
         format_steps(&steps)
     }
 
-    fn deploy_steps(&self, items: &[Committed<'_>]) -> Vec<String> {
+    fn deploy_steps(&self, items: &[CommittedWorkload<'_>]) -> Vec<String> {
         if !self.has_remote {
             let mut steps = vec!["the repository has no remote, so the commits are only local".to_owned()];
             steps.extend(self.canary(items).into_iter().map(|rollout| self.tree.flags.show(rollout)));
@@ -223,7 +223,12 @@ impl Checkout {
 
     /// First `publish`, the push or merge that updates `branch`, then the commands for the workloads that do not sync
     /// that branch.
-    fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &DeployStep, branch: &str) -> Vec<String> {
+    fn publish_then_direct_steps(
+        &self,
+        items: &[CommittedWorkload<'_>],
+        publish: &DeployStep,
+        branch: &str,
+    ) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
         let (mut published, mut others) = (Vec::new(), Vec::new());
         for item in items.iter().filter(|item| item.awaits_deploy()) {
@@ -239,7 +244,7 @@ impl Checkout {
     }
 
     /// The steps for workloads that no push or merge deploys.
-    fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a Committed<'a>>) -> Vec<String> {
+    fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a CommittedWorkload<'a>>) -> Vec<String> {
         let mut by_deploy = BTreeMap::<_, Vec<_>>::new();
         for item in items {
             by_deploy
@@ -275,7 +280,7 @@ pub(super) fn other_evictions(selected: &[WorkloadState], items: &[CommitItem], 
 }
 
 /// A new name for a branch with these commits.
-fn branch_name(items: &[Committed<'_>]) -> String {
+fn branch_name(items: &[CommittedWorkload<'_>]) -> String {
     format!("kapr-{}", items.iter().map(|item| item.commit).rfind(|id| !id.is_empty()).unwrap_or("resize"))
 }
 

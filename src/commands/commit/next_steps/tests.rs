@@ -10,8 +10,8 @@ fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespa
     steps_in(&checkout(current_dir, branch), deploy, namespaces)
 }
 
-fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
-    Checkout {
+fn checkout(current_dir: &str, branch: Option<&str>) -> CommitBranch {
+    CommitBranch {
         tree: WorkTree {
             root: "/src/shop".into(),
             current_dir: current_dir.into(),
@@ -28,14 +28,14 @@ fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
     }
 }
 
-fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
+fn steps_in(checkout: &CommitBranch, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
     let workload = |namespace: &&str| WorkloadRef {
         kind: WorkloadKind::Deployment,
         namespace: (*namespace).into(),
         name: "web".into(),
     };
     let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
-    let items = workloads.iter().map(|workload| Committed {
+    let items = workloads.iter().map(|workload| CommittedWorkload {
         workload,
         commit: "0a1b",
         deploy,
@@ -65,7 +65,7 @@ fn only_a_synced_branch_is_deployed_by_a_push(#[case] branch: Option<&str>, #[ca
 
 #[rstest]
 fn nothing_is_pushed_without_a_remote(#[values(Some("main"), Some("resize"), None)] branch: Option<&str>) {
-    let checkout = Checkout { has_remote: false, ..checkout("/src/shop", branch) };
+    let checkout = CommitBranch { has_remote: false, ..checkout("/src/shop", branch) };
     let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
     let want = [
         "the repository has no remote, so the commits are only local",
@@ -149,7 +149,7 @@ fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
     let workload =
         |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
     let (web, api, main, prod) = (workload("web"), workload("api"), sync("main"), sync("prod"));
-    let items = [(&web, &main), (&api, &prod)].map(|(workload, deploy)| Committed {
+    let items = [(&web, &main), (&api, &prod)].map(|(workload, deploy)| CommittedWorkload {
         workload,
         commit: "0a1b",
         deploy,
@@ -176,7 +176,7 @@ fn a_file_stands_only_for_exactly_its_workloads(#[case] committed: &[&str], #[ca
         name: "web".into(),
     });
     let files = Files { flags: " -f values.yaml".to_owned(), workloads: workloads.into() };
-    let checkout = Checkout { files: Some(files), ..checkout("/src/shop", Some("main")) };
+    let checkout = CommitBranch { files: Some(files), ..checkout("/src/shop", Some("main")) };
     assert_eq!(steps_in(&checkout, &sync(HEAD), committed), [format!("kubectl kapr adopt {selection} -- git push")]);
 }
 
@@ -191,7 +191,7 @@ fn a_file_stands_only_for_exactly_its_workloads(#[case] committed: &[&str], #[ca
     "git switch main && git pull --ff-only && kubectl apply -k .",
 ])]
 fn what_nothing_syncs_is_deployed_from_the_result_of_the_merge(#[case] can_be_github: bool, #[case] want: &[&str]) {
-    let mut checkout = Checkout { is_readable: true, ..checkout("/src/shop", Some("resize")) };
+    let mut checkout = CommitBranch { is_readable: true, ..checkout("/src/shop", Some("resize")) };
     checkout.tree.can_be_github = can_be_github;
     let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
 
@@ -204,7 +204,7 @@ fn what_nothing_syncs_is_deployed_from_the_result_of_the_merge(#[case] can_be_gi
 #[case::long(60, "--from git --hold-timeout 70m -- gh")]
 fn a_hold_outlasts_the_health_check_of_flux(#[case] minutes: u64, #[case] want: &str) {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-    let item = Committed {
+    let item = CommittedWorkload {
         workload: &workload,
         commit: "0a1b",
         deploy: &sync(HEAD),
@@ -215,6 +215,6 @@ fn a_hold_outlasts_the_health_check_of_flux(#[case] minutes: u64, #[case] want: 
         proposed: None,
         eviction: None,
     };
-    let steps = Checkout { is_readable: true, ..checkout("/src/shop", Some("resize")) }.next_steps(&[item]);
+    let steps = CommitBranch { is_readable: true, ..checkout("/src/shop", Some("resize")) }.next_steps(&[item]);
     assert!(steps.contains(want), "{steps}");
 }

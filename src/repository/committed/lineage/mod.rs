@@ -19,7 +19,7 @@ use regex::Regex;
 use serde_json::{Value, json};
 
 use super::objects::ObjectPair;
-use super::{Committed, SourceQuery, settings, template};
+use super::{CommitFiles, SourceQuery, settings, template};
 use crate::repository::deploy::health_check_timeout;
 use crate::repository::discovery::application_set::is_application_set;
 use crate::repository::discovery::owner::{application_sources, refers_to};
@@ -30,8 +30,8 @@ use crate::repository::render::build::Build;
 
 /// A workload at the merge base and at HEAD.
 pub(crate) struct Comparison<'a> {
-    pub base: &'a Committed,
-    pub head: &'a Committed,
+    pub base: &'a CommitFiles,
+    pub head: &'a CommitFiles,
     pub query: &'a SourceQuery,
     pub changed_files: &'a BTreeSet<String>,
     pub changed_objects: &'a [ObjectPair],
@@ -150,7 +150,7 @@ impl Comparison<'_> {
 
     /// A render ignores the revisions of its owners, and the settings of a plugin or of Jsonnet.
     fn compare_rendered(&self, pipeline: &Pipeline, changes: &mut LineageChanges) {
-        let stages = |commit: &Committed| pipeline.resolve(&commit.catalog, commit.snapshot()).map(|all| all.parents);
+        let stages = |commit: &CommitFiles| pipeline.resolve(&commit.catalog, commit.snapshot()).map(|all| all.parents);
         let (Ok(before), Ok(after)) = (stages(self.base), stages(self.head)) else { return };
         for (old, new) in before.into_iter().zip(after).filter(|(old, new)| old.owner["spec"] != new.owner["spec"]) {
             let is_ignored = |setting: &settings::ChangedSetting| {

@@ -9,13 +9,13 @@ use super::BranchReader;
 use super::cache::Cache;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::Renderer;
-use crate::repository::committed::{Committed, Footprint, Rendition, SourceQuery};
+use crate::repository::committed::{CommitFiles, Footprint, Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::workflows::renderers::blocking;
 
 /// The index of each commit that has been read.
-pub(super) type Indexes = Cache<String, Arc<Mutex<Committed>>>;
+pub(super) type Indexes = Cache<String, Arc<Mutex<CommitFiles>>>;
 
 impl BranchReader {
     pub(super) async fn footprint(&self, commit: &str, query: &Arc<SourceQuery>) -> CommandResult<Footprint> {
@@ -51,14 +51,14 @@ impl BranchReader {
     pub(super) async fn with_commit<T: Send + 'static>(
         &self,
         commit: &str,
-        work: impl FnOnce(&Committed) -> T + Send + 'static,
+        work: impl FnOnce(&CommitFiles) -> T + Send + 'static,
     ) -> CommandResult<T> {
         let committed = self.index(commit).await?;
         let work = move || work(&committed.lock().unwrap_or_else(PoisonError::into_inner));
         blocking(&self.tools, &self.signals, work).await
     }
 
-    pub(super) async fn index(&self, commit: &str) -> CommandResult<Arc<Mutex<Committed>>> {
+    pub(super) async fn index(&self, commit: &str) -> CommandResult<Arc<Mutex<CommitFiles>>> {
         if let Some(known) = self.commits.get(commit) {
             return Ok(known);
         }
@@ -66,7 +66,7 @@ impl BranchReader {
         let root = self.git.root.clone();
         let remotes = self.remotes.clone();
         let renderer = Renderer::new(self.tools.clone())?;
-        let build = move || Files::of_tree(&root, tree).map(|files| Committed::new(files, renderer, &remotes));
+        let build = move || Files::of_tree(&root, tree).map(|files| CommitFiles::new(files, renderer, &remotes));
         let built = blocking(&self.tools, &self.signals, build).await?;
         let committed = Arc::new(Mutex::new(built.map_err(|error| CommandError::refused(error.to_string()))?));
         self.commits.insert(commit.to_owned(), committed.clone());
