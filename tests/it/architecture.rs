@@ -1,5 +1,6 @@
 //! Checks the dependency rules of docs/architecture.md and the conventions of CONTRIBUTING.md against the source text.
 
+mod git_map;
 mod messages;
 mod upper_layers;
 
