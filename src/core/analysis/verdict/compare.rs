@@ -11,24 +11,9 @@
 //!
 //! # Margins
 //!
-//! The default margins were chosen from the table below, which says how often unchanged pods failed, for each window
-//! (W) and margin (+). The workload was always throttled in 20 % of its periods. It ran on a real kubelet (containerd,
-//! cgroup v1), which Prometheus 3.16 scraped.
-//!
-//! | W | threshold 0.25 alone | any pod +0.10 | any pod +0.15 | mean of a pair +0.10 | baseline alone +0.10 |
-//! |---|---|---|---|---|---|
-//! | 15 s | 41 % | 6.9 % | 1.8 % | 1.4 % | 13 % |
-//! | 30 s | 40 % | 5.4 % | 0 | 0.4 % | 15 % |
-//! | 60 s | 37 % | 1.4 % | 0 | 0.3 % | 22 % |
-//! | 120 s | 34 % | 1.1 % | 0 | 0 | 25 % |
-//!
-//! The control group had a CPU limit of 60m and a throttling ratio of about 0.20. Lowering the limit to 30m raised the
-//! ratio by 0.48 to 0.59. At 40m the ratio rose by 0.36 to 0.46, and at 52m by 0.08 to 0.24. All of these margins thus
-//! detect a decrease of a third or more, while a decrease of 13 % is borderline for short windows.
-//!
-//! `benches/false-alarms` makes 20 harmless changes on ten busy pods. With four workloads at once (window 30 s, ratio
-//! 0.15 to 0.24), the threshold alone failed 2. kapr failed none, and found 4 inconclusive because other load caused
-//! missed scrapes; run it on an idle node.
+//! On a real node, a margin of 0.10 over the control group failed about 1 % of unchanged pods in a window of a minute,
+//! where the threshold alone failed 37 %. It still detects a decrease of the limit by a third or more.
+//! `benches/README.md` has the experiment.
 //!
 //! # Without a control group
 //!
