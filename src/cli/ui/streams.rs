@@ -29,6 +29,11 @@ pub(crate) fn say(diagnostics: impl IntoIterator<Item = Diagnostic>) {
     }
 }
 
+/// Whether its text has been said about anything.
+pub(crate) fn has_said(diagnostic: &Diagnostic) -> bool {
+    Scope::current().said.includes(&diagnostic.text.to_plain())
+}
+
 /// Gives the commands of each message the connection flags of the command line.
 fn say_as(severity: Severity, messages: &[impl Into<Hint> + Clone]) {
     let flags = Scope::current().invocation.get().map(|invocation| invocation.flags.clone()).unwrap_or_default();

@@ -188,12 +188,8 @@ impl Summary {
             not_evicted.filter_map(|pod| self.own_budgets.get(&pod.uid)).map(String::as_str).collect::<BTreeSet<_>>();
         if !budgets.is_empty() {
             let names = text::list(budgets, MAX_PODS);
-            next.push(
-                format!(
-                    "to accept the downtime, set maxUnavailable: 1 in PodDisruptionBudget {names}, and evict again"
-                )
-                .into(),
-            );
+            let edit = format!("give PodDisruptionBudget {names} maxUnavailable: 1 and no minAvailable");
+            next.push(format!("to accept the downtime, {edit}, and evict again").into());
         }
         labeled("next", next.into_iter().map(|hint| self.flags.hint_line(hint)).collect())
     }
@@ -216,7 +212,7 @@ impl Fate {
 
 fn went_as_planned(pod: &PodResult) -> bool {
     let was_interrupted = pod.responders.iter().any(|responder| responder.state == ResponderState::Interrupted);
-    pod.outcome.is_evicted() && pod.responder_failure.is_none() && !was_interrupted
+    pod.outcome == PodEvictionOutcome::Evicted && pod.responder_failure.is_none() && !was_interrupted
 }
 
 /// Only the first line has the label.

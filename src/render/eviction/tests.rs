@@ -167,6 +167,19 @@ fn the_summary_shows_each_pods_outcome() {
     insta::assert_snapshot!("summary", buffer.text());
 }
 
+#[test]
+fn a_pod_that_a_finalizer_keeps_is_listed() {
+    let buffer = SharedBuffer::default();
+    let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default());
+    for (at, mut event) in eviction_events() {
+        if let Event::Result(result) = &mut event {
+            result.pods[0].outcome = PodEvictionOutcome::Terminated { message: "it has finalizers".to_owned() };
+        }
+        summary.event(at, &event);
+    }
+    insta::assert_snapshot!("summary_finalizer", buffer.text());
+}
+
 /// The API server rejects the eviction of a pod with two PDBs, even if both allow disruptions.
 #[test]
 fn multiple_budgets_are_reported_as_the_blocker() {

@@ -1,7 +1,7 @@
 //! The final summary of a run: context, namespace, workload, run, pod counts, outcome and next commands.
 //!
 //! The summary goes to stdout. It is self-contained, because the progress output may have scrolled away. A run of a
-//! sequence gets only its headline.
+//! sequence gets only its headline, unless something has gone wrong.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -77,8 +77,10 @@ impl Summary {
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
+        let is_stopped = matches!(result.conclusion, Conclusion::Stopped(_));
+        let is_uneventful = (result.outcome.is_success() || is_stopped) && result.preempted.is_empty();
         let lines = match self.detail {
-            Detail::Brief(_) if self.place.position.is_some() => vec![self.outcome_line(result)],
+            Detail::Brief(_) if self.place.position.is_some() && is_uneventful => vec![self.outcome_line(result)],
             Detail::Brief(columns) if result.outcome.is_success() && result.conclusion.is_validated() => {
                 self.brief_lines(result, columns)
             }

@@ -33,7 +33,7 @@ pub(crate) struct Diagnostic {
     severity: Severity,
     /// The workloads or pods for which it holds. There are none if the command has only one.
     subjects: Vec<String>,
-    text: Line,
+    pub text: Line,
 }
 
 impl Diagnostic {

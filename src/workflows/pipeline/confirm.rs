@@ -7,7 +7,7 @@ use super::{Operation, Preflight, Prepared, Setting, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
 use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::streams::{say, write_stderr};
+use crate::cli::ui::streams::{has_said, say, write_stderr};
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
@@ -52,8 +52,14 @@ impl Target<'_> {
     /// Leaves out what the `confirmed` plan has warned of.
     fn warn(&self, warnings: &[Hint], confirmed: Option<&FleetMember>) {
         let name = matches!(self.setting, Setting::InSequence(_)).then(|| self.workload().label(true));
-        let new = warnings.iter().filter(|warning| confirmed.is_none_or(|member| !member.notes.contains(warning)));
+        let new = warnings.iter().filter(|warning| confirmed.is_none_or(|member| !self.was_shown(warning, member)));
         say(new.map(|warning| self.session.warning(warning).about(name.clone())));
+    }
+
+    /// The plan of a large fleet has room for only some of its warnings. A run of a sequence says the others.
+    fn was_shown(&self, warning: &Hint, confirmed: &FleetMember) -> bool {
+        let is_in_sequence = matches!(self.setting, Setting::InSequence(_));
+        confirmed.notes.contains(warning) && (!is_in_sequence || has_said(&self.session.warning(warning)))
     }
 
     /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
