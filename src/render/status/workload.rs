@@ -258,6 +258,9 @@ fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
         return format!("{label}, {since} ago: {BAD} {}", text::sanitize(&crashes));
     }
+    if findings::shown_alarm(view.status) == Some(&Problem::TemplateLacksValues) {
+        return format!("{label}, {since} ago");
+    }
     if view.status.is_overwritten() {
         return format!("{label}, then overwritten: {WARNING} the template now has other values");
     }
@@ -315,7 +318,9 @@ fn lost_values(status: &Status, page: &mut Page) {
 
 fn footer(view: &StatusView<'_>, is_brief: bool, page: &mut Page) {
     let status = view.status;
-    if !status.new_pod_values.is_empty() {
+    let has_amounts = is_brief && status.record.run.as_ref().is_some_and(|run| !lost_amounts(status, run).is_empty());
+    let is_said = has_amounts && status.is_overwritten();
+    if !status.new_pod_values.is_empty() && !is_said {
         let new_pod_values = wording::values(&status.new_pod_values);
         let is_pending = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
         let prefix = match (is_pending, status.is_overwritten()) {
