@@ -189,9 +189,8 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
     sleep(Duration::from_mins(minutes_between)).await;
     let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 1 -o json")).await;
     let baselines = throttling_measurements(&output).into_iter().map(|look| look["canary"]["past"].as_f64());
-    // Beside a healthy control group, the early check fails the step, and reports only its last window.
-    let measurements = if ending == Some("rollback") && replicas > 1 { 1 } else { 2 };
-    assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0); measurements]), "{}", output.stderr);
+    // The early check fails the step, and reports only its last window.
+    assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0)]), "{}", output.stderr);
 }
 
 /// The aborted run throttles the pod in half of its periods.
