@@ -153,15 +153,7 @@ fn container_heaps(container: &Value, maps: &ConfigMaps, start_limit: Option<u64
         let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
         heaps.retain(|heap| !heap.is_default());
         let max = MaxHeap::Unknown(source);
-        heaps.push(Heap {
-            runtime,
-            setting: "envFrom",
-            variable: None,
-            max,
-            may_be_larger: false,
-            initial: None,
-            origin: Origin::default(),
-        });
+        heaps.push(Heap::new(runtime, "envFrom", max));
     }
     heaps
 }

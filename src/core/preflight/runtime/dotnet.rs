@@ -1,7 +1,7 @@
 //! The hard limit of .NET's heap, as in <https://learn.microsoft.com/dotnet/core/runtime-config/garbage-collector>.
 
 use super::commands::{Command, Variables, program};
-use super::{Heap, MaxHeap, Origin, Runtime, UnknownSource};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 /// The name of the setting if no variable limits the heap.
 pub(super) const DOTNET_DEFAULT: &str = "the default, 75% of the limit at startup";
@@ -96,13 +96,5 @@ fn of_limit(limit: Option<u64>, percent: u64) -> MaxHeap {
 }
 
 fn heap_of(setting: &'static str, max: MaxHeap) -> Heap {
-    Heap {
-        runtime: Some(Runtime::DotNet),
-        setting,
-        variable: None,
-        max,
-        may_be_larger: false,
-        initial: None,
-        origin: Origin::default(),
-    }
+    Heap::new(Some(Runtime::DotNet), setting, max)
 }

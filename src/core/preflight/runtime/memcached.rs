@@ -1,7 +1,7 @@
 //! The size of memcached's cache.
 
 use super::commands::{Command, program};
-use super::{Heap, MaxHeap, Origin, Runtime};
+use super::{Heap, MaxHeap, Runtime};
 
 /// The variable of Bitnami's image.
 const VARIABLE: &str = "MEMCACHED_CACHE_SIZE";
@@ -10,15 +10,7 @@ pub(super) fn heap(command: &Command) -> Option<Heap> {
     let from_variable = || Some((VARIABLE, command.environment.get(VARIABLE)?.parse().ok()?));
     let (setting, mebibytes): (_, u64) = option(command).map(|size| ("-m", size)).or_else(from_variable)?;
     let max = MaxHeap::Bytes(mebibytes.checked_mul(1 << 20)?);
-    Some(Heap {
-        runtime: Some(Runtime::Memcached),
-        setting,
-        variable: None,
-        max,
-        may_be_larger: false,
-        initial: None,
-        origin: Origin::default(),
-    })
+    Some(Heap::new(Some(Runtime::Memcached), setting, max))
 }
 
 /// The last `-m` or `--memory-limit`. Many programs have a `-m`, so the command must name memcached.

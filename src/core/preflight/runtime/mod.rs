@@ -96,6 +96,11 @@ pub struct Heap {
 }
 
 impl Heap {
+    /// One whose setting is in no variable, and that nothing else may enlarge.
+    fn new(runtime: Option<Runtime>, setting: &'static str, max: MaxHeap) -> Self {
+        Self { runtime, setting, variable: None, max, may_be_larger: false, initial: None, origin: Origin::default() }
+    }
+
     /// Whether this is a runtime's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
         [settings::JVM_DEFAULT, node_default::NODE_DEFAULT, dotnet::DOTNET_DEFAULT].contains(&self.setting)

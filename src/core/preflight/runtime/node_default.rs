@@ -4,7 +4,7 @@
 //! generation in `Heap::HeapSizeFromPhysicalMemory` and `Heap::MaxOldGenerationSize`.
 
 use super::commands::{Command, program};
-use super::{Heap, MaxHeap, Origin, Runtime, UnknownSource};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 /// The name of the setting.
 pub(super) const NODE_DEFAULT: &str = "the default heap size";
@@ -24,15 +24,7 @@ pub(super) fn default_heap(command: &Command, limit: Option<u64>) -> Option<Heap
         return None;
     }
     let max = limit.map_or(MaxHeap::Unknown(UnknownSource::Start), max_heap);
-    Some(Heap {
-        runtime: Some(Runtime::Node),
-        setting: NODE_DEFAULT,
-        variable: None,
-        max,
-        may_be_larger: false,
-        initial: None,
-        origin: Origin::default(),
-    })
+    Some(Heap::new(Some(Runtime::Node), NODE_DEFAULT, max))
 }
 
 /// In a cluster, `node` is also a common argument: `csi-driver node --endpoint=x`, or `agent --mode node`.

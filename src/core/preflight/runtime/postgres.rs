@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::commands::Command;
 use super::settings::loose_words;
-use super::{Heap, MaxHeap, Origin, Runtime, UnknownSource};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::operator_owner::OperatorOwner;
 
@@ -46,15 +46,7 @@ pub(crate) fn postgres_cluster_heap(cluster: &Value) -> Option<(String, Heap)> {
 fn buffers(text: &str) -> Heap {
     let unknown = MaxHeap::Unknown(UnknownSource::within(text).unwrap_or(UnknownSource::Unparsed));
     let max = size(text).map_or(unknown, MaxHeap::Bytes);
-    Heap {
-        runtime: Some(Runtime::Postgres),
-        setting: SETTING,
-        variable: None,
-        max,
-        may_be_larger: false,
-        initial: None,
-        origin: Origin::default(),
-    }
+    Heap::new(Some(Runtime::Postgres), SETTING, max)
 }
 
 /// `1GB`, `512 MB`, `1.5GB`, `16384`. All units are binary.

@@ -8,7 +8,7 @@
 
 use super::commands::{Command, Variables, program, split};
 use super::node_default::default_heap;
-use super::{Heap, MaxHeap, Origin, Runtime, UnknownSource, dotnet, postgres};
+use super::{Heap, MaxHeap, Runtime, UnknownSource, dotnet, postgres};
 
 /// The variables that the JVM reads before and after its command line.
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
@@ -209,15 +209,7 @@ impl<'a> Setting<'a> {
     fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
         let max = self.value.map_or_else(MaxHeap::Unknown, max);
         let variable = self.variable.map(str::to_owned);
-        Heap {
-            runtime: Some(runtime),
-            setting: self.name,
-            variable,
-            max,
-            may_be_larger: false,
-            initial: None,
-            origin: Origin::default(),
-        }
+        Heap { variable, ..Heap::new(Some(runtime), self.name, max) }
     }
 }
 
