@@ -463,7 +463,9 @@ mod tests {
             let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX, &ConnectionFlags::default());
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
-            prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint:") && lines[2].is_empty());
+            // A blank hint has no trailing space.
+            let is_hint = lines[1].starts_with("hint: ") || (lines[1] == "hint:" && bad.trim().is_empty());
+            prop_assert!(lines[0].starts_with("error: pod ") && is_hint && lines[2].is_empty());
             prop_assert!(lines.iter().all(|line| sanitize(line) == *line), "{shown:?}");
             let store = StoreError::Unreadable { what: bad.clone(), reason: bad };
             prop_assert_eq!(CommandError::from(store).render(usize::MAX, &ConnectionFlags::default()).lines().count(), 2);
