@@ -187,7 +187,11 @@ async fn a_broken_connection_differs_from_an_unreachable_server() {
     assert!(request_error(&error).unwrap().may_have_applied(), "{}", format_error(&error));
     serving.await.unwrap();
 
-    // The listener is now closed.
+    // A closed listener would not do: another test may take its port, or a child process may inherit it until it execs.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap();
+    let connection = open(options(&format!("http://{address}")), Invocation::default()).await;
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
     assert_eq!(format_error(&error), format!("cannot reach the API server http://{address}: connection refused"));
     assert!(!request_error(&error).unwrap().may_have_applied());
