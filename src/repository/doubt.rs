@@ -218,7 +218,7 @@ impl fmt::Display for Doubt {
             }
             Self::EnvironmentNotRendered { environment } => write!(f, "{environment} cannot be rendered"),
             Self::MayReadFile { release, file } => {
-                write!(f, "{release} changes too, if it takes its resources from {file}")
+                write!(f, "{release} changes too, if it takes its resources from {file}; if not, declare its source")
             }
         }
     }

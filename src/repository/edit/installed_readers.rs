@@ -9,7 +9,9 @@
 //! | all values of the file, or of a recent revision | refused |
 //! | the same, but its own amounts for the edited keys, which may come from a later file | not verified |
 //! | the same and more, but the file is named after our release, which has another chart | not verified |
-//! | all keys of the file, and other values for a few, as after `--set` | not verified |
+//! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
+//!
+//! A release that lacks a key of the file was not installed with it, because Helm keeps every key that it is given.
 
 use std::collections::BTreeSet;
 
@@ -46,14 +48,13 @@ impl Lookup<'_> {
         }
 
         let values = values_of(Snapshot { edits: &Edits::new(), ..self.snapshot }, file);
-        let reading = if contains(&release.values, &values) {
-            Reading { given: values.clone(), overridden: Vec::new() }
-        } else if let Some(given) = self.earlier_revision(release, file, &values) {
-            Reading { given, overridden: Vec::new() }
-        } else {
-            Reading { overridden: self.overridden_keys(release, file, &values)?, given: values.clone() }
+        let current = contains(&release.values, &values).then(|| values.clone());
+        let reading = match current.or_else(|| self.earlier_revision(release, file, &values)) {
+            Some(_) if self.equals_other_file(release, file, &values) => return None,
+            Some(given) => Reading { given, overridden: Vec::new() },
+            None => self.with_overrides(release, file, &values)?,
         };
-        (!self.has_other_files(release, file, &values)).then_some(reading)
+        (!self.is_given_other_files(release, file)).then_some(reading)
     }
 
     /// The one that a release has which awaits its upgrade. A file often starts as a copy of another environment's.
@@ -67,19 +68,22 @@ impl Lookup<'_> {
         (!named_after.any(|other| release.has_a_key_of(&values_of(self.snapshot, other)))).then_some(earlier)
     }
 
-    /// `None` unless the release has all keys of the file and at least half of its values, and no other file fits those
-    /// keys better.
-    fn overridden_keys(&self, release: &ReleaseValues, file: &str, values: &Value) -> Option<Vec<JsonPath>> {
-        let keys = expected_keys(&release.values, values);
-        let overridden = release.differing_keys(&keys, values);
-        let has_all_keys = keys.iter().all(|path| !json::get(&release.values, path).is_null());
-        if overridden.is_empty() || !has_all_keys || overridden.len() * 2 > keys.len() {
+    /// For a release that has other values for some keys of the file, or of a recent revision.
+    fn with_overrides(&self, release: &ReleaseValues, file: &str, values: &Value) -> Option<Reading> {
+        if !whole_keys(&release.values, values).iter().any(|path| has_key(&release.values, path)) {
             return None;
         }
 
-        let mut others = self.other_values_files(file).map(|other| values_of(self.snapshot, other));
-        let has_closer_file = others.any(|other| release.differing_keys(&keys, &other).len() < overridden.len());
-        (!has_closer_file).then_some(overridden)
+        let earlier = self.recent_values(file);
+        let given = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given))?;
+        let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
+        let reading = Reading { given: given.clone(), overridden };
+
+        // Beside our release, the file of another environment may fit by chance.
+        let is_beside_us = release.namespace == self.release_namespace();
+        let mut others = self.other_values_files(file).filter(|other| !is_beside_us || release.hints_at(other, file));
+        let has_better_file = others.any(|other| release.fits_better(&values_of(self.snapshot, other), &reading));
+        (!reading.overridden.is_empty() && !has_better_file).then_some(reading)
     }
 
     fn other_values_files(&self, file: &str) -> impl Iterator<Item = &str> {
@@ -87,9 +91,8 @@ impl Lookup<'_> {
         others.filter(|other| self.catalog.may_be_values(other) && !self.catalog.files.is_default_values(other))
     }
 
-    fn has_other_files(&self, release: &ReleaseValues, file: &str, values: &Value) -> bool {
-        let catalog = self.catalog;
-        let is_of_helmfile = catalog.helmfiles.releases.iter().any(|one| {
+    fn is_given_other_files(&self, release: &ReleaseValues, file: &str) -> bool {
+        let is_of_helmfile = self.catalog.helmfiles.releases.iter().any(|one| {
             fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
         });
         let is_declared = self.config().unwrap_or_default().releases.iter().any(|entry| {
@@ -97,10 +100,11 @@ impl Lookup<'_> {
             let is_its_entry = entry.name == release.name && is_in_namespace && self.is_cluster(entry.cluster.as_ref());
             is_its_entry && (entry.chart.is_some() || entry.values_files != [file])
         });
-        if is_of_helmfile || is_declared {
-            return true;
-        }
+        is_of_helmfile || is_declared
+    }
 
+    fn equals_other_file(&self, release: &ReleaseValues, file: &str, values: &Value) -> bool {
+        let catalog = self.catalog;
         // Two files may be equal, and then only the name tells which is meant.
         let is_only_a_part = !json::differences(values, &release.values).is_empty();
         let mut others = catalog.files.texts().map(|(other, _)| other).filter(|other| *other != file);
@@ -120,6 +124,26 @@ impl ReleaseValues {
 
     fn has_a_key_of(&self, values: &Value) -> bool {
         json::leaves(values).keys().any(|path| !json::get(&self.values, path).is_null())
+    }
+
+    /// Whether its name or namespace has a word that `other` has and `file` lacks.
+    fn hints_at(&self, other: &str, file: &str) -> bool {
+        let own = words(&self.name).chain(words(&self.namespace));
+        own.filter(|word| words(file).all(|one| one != *word)).any(|word| words(other).any(|one| one == word))
+    }
+
+    fn has_all_keys_of(&self, values: &Value) -> bool {
+        let keys = whole_keys(&self.values, values);
+        !keys.is_empty() && keys.iter().all(|path| has_key(&self.values, path))
+    }
+
+    /// Whether another file explains more of its values, and lacks none that only the edited file explains. A file
+    /// that lacks one may hold just the overrides.
+    fn fits_better(&self, other: &Value, reading: &Reading) -> bool {
+        let keys = whole_keys(&self.values, &reading.given);
+        let mut shared = keys.iter().filter(|path| !reading.overridden.contains(path));
+        let is_complete = shared.all(|path| !json::get(other, path).is_null());
+        is_complete && self.differing_keys(&keys, other).len() < reading.overridden.len()
     }
 
     fn differing_keys(&self, keys: &[JsonPath], values: &Value) -> Vec<JsonPath> {
@@ -143,15 +167,17 @@ impl Verifier<'_> {
 
     fn affected_release(&self, other: &OtherRelease, file: &str, new_tree: Snapshot<'_>) -> Option<Affected> {
         let installed = &other.values;
-        let Reading { given, overridden } = self.lookup.reading(installed, file)?;
-        // The services of other repositories often have values of the same shape.
-        if overridden.len() > 1 && self.local_chart(&other.release).is_none() {
+        let reading = self.lookup.reading(installed, file)?;
+        if self.is_of_other_repository(other, &reading) {
             return None;
         }
 
+        let Reading { given, overridden } = reading;
         let new = values_of(new_tree, file);
         let mut changed = json::differences(&values_of(Snapshot { edits: &Edits::new(), ..new_tree }, file), &new);
-        changed.retain(|path| !overridden.contains(path));
+        // `--set` can change a single item of a list, so this compares the items too.
+        let overridden_leaves = installed.differing_keys(&expected_keys(&installed.values, &given), &given);
+        changed.retain(|path| !overridden_leaves.contains(path));
         let comparison = self.release_differs(installed, &other.release, &values_at(&new, &changed));
         if changed.is_empty() || comparison == Ok(false) {
             return None;
@@ -170,9 +196,25 @@ impl Verifier<'_> {
         })
     }
 
+    /// Unrelated services often have values of the same shape. Such a release runs other software, from a chart that
+    /// this repository lacks. In our namespace, it must also have none of the file's values.
+    fn is_of_other_repository(&self, other: &OtherRelease, Reading { given, overridden }: &Reading) -> bool {
+        let shares_no_value = overridden.len() == whole_keys(&other.values.values, given).len();
+        let is_elsewhere = other.values.namespace != self.lookup.release_namespace();
+        let only_has_the_shape = shares_no_value || (is_elsewhere && overridden.len() > 1);
+
+        let is_other_software = !self.has_our_chart(other) || overridden.iter().any(|path| is_image_name(path));
+        only_has_the_shape && is_other_software && self.local_chart(&other.release).is_none()
+    }
+
+    fn has_our_chart(&self, other: &OtherRelease) -> bool {
+        self.lookup.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release))
+    }
+
     fn is_named_only_after_us(&self, other: &OtherRelease, file: &str) -> bool {
-        let has_our_chart = self.lookup.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release));
-        is_named_after(file, self.lookup.release_name()) && !is_named_after(file, &other.values.name) && !has_our_chart
+        let has_only_our_name =
+            is_named_after(file, self.lookup.release_name()) && !is_named_after(file, &other.values.name);
+        has_only_our_name && !self.has_our_chart(other)
     }
 
     fn local_chart(&self, release: &Value) -> Option<String> {
@@ -217,6 +259,13 @@ fn chart_name(release: &Value) -> &str {
     string(&release["chart"]["metadata"]["name"])
 }
 
+/// `image`, `image.repository` or `image.name`, at any depth.
+fn is_image_name(path: &[Segment]) -> bool {
+    let image = json::key("image");
+    let names = [json::key("repository"), json::key("name")];
+    path.last() == Some(&image) || matches!(path, [.., parent, last] if *parent == image && names.contains(last))
+}
+
 fn is_named_after(file: &str, name: &str) -> bool {
     let mut parts = file.split(['/', '.', '_']);
     parts.any(|part| part.trim_start_matches("values-").trim_end_matches("-values") == name)
@@ -228,17 +277,41 @@ fn expected_keys(installed: &Value, values: &Value) -> Vec<JsonPath> {
     keys.filter(|path| json::resource_key(path).is_none() || !json::get(installed, path).is_null()).collect()
 }
 
+/// Like [`expected_keys`], with a list as one key.
+fn whole_keys(installed: &Value, values: &Value) -> Vec<JsonPath> {
+    let mut keys = expected_keys(installed, values).iter().map(|path| outside_lists(path).to_vec()).collect::<Vec<_>>();
+    keys.dedup();
+    keys
+}
+
+/// Helm replaces a list as a whole.
+fn outside_lists(path: &[Segment]) -> &[Segment] {
+    &path[..path.iter().take_while(|segment| matches!(segment, Segment::Key(_))).count()]
+}
+
+/// Also if the key, or one above it, was overridden with null.
+fn has_key(values: &Value, path: &[Segment]) -> bool {
+    match (values, path) {
+        (Value::Object(map), [Segment::Key(key), rest @ ..]) => {
+            map.get(key).is_some_and(|value| !value.is_object() || has_key(value, rest))
+        }
+        _ => path.is_empty(),
+    }
+}
+
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.split(['/', '.', '_', '-'])
+}
+
 fn contains(installed: &Value, values: &Value) -> bool {
     let keys = expected_keys(installed, values);
     !keys.is_empty() && keys.iter().all(|path| json::is_same(json::get(values, path), json::get(installed, path)))
 }
 
-/// Helm replaces a list as a whole.
 fn values_at(values: &Value, paths: &BTreeSet<JsonPath>) -> Value {
     let mut part = json!({});
-    for path in paths {
-        let keys = path.iter().take_while(|segment| matches!(segment, Segment::Key(_))).count();
-        json::set(&mut part, &path[..keys], json::get(values, &path[..keys]).clone());
+    for path in paths.iter().map(|path| outside_lists(path)) {
+        json::set(&mut part, path, json::get(values, path).clone());
     }
     part
 }

@@ -52,6 +52,8 @@ fn a_release_that_waits_for_its_upgrade_keeps_its_values(#[case] newer: &str) {
 
 const TWO_KEYS: &str = "domain: example.com\nlog: info\n";
 const OVERRIDDEN: &str = "domain: example.com\nlog: debug\n";
+const THREE_KEYS: &str = "domain: example.com\nlog: info\nport: 80\n";
+const MOSTLY_OVERRIDDEN: &str = "domain: example.com\nlog: debug\nport: 81\n";
 
 /// Our release is installed with `file` alone.
 fn sharing(file: &str, text: &str, of_worker: &str) -> WorkTree {
@@ -63,6 +65,10 @@ fn sharing(file: &str, text: &str, of_worker: &str) -> WorkTree {
 
 #[rstest]
 #[case::an_overridden_value("prod.yaml", TWO_KEYS, OVERRIDDEN)]
+#[case::most_values_overridden("prod.yaml", THREE_KEYS, MOSTLY_OVERRIDDEN)]
+#[case::all_values_overridden("prod.yaml", SHARED, "domain: example.org\n")]
+#[case::a_shorter_list("prod.yaml", "hosts: [a, b]\n", "hosts: [s]\n")]
+#[case::an_override_with_null("prod.yaml", "log: info\nnodeSelector: {pool: a}\n", "log: info\nnodeSelector: null\n")]
 #[case::amounts_of_its_own("prod.yaml", SHARED, "domain: example.com\nresources: {requests: {cpu: 800m}}\n")]
 #[case::a_file_with_our_name("web.yaml", SHARED, "domain: example.com\nqueue: mail\n")]
 #[ignore = "needs helm"]
@@ -72,23 +78,71 @@ fn a_release_that_may_read_the_file_leaves_the_edit_unverified(
     #[case] of_worker: &str,
 ) {
     let reason = sharing(file, text, of_worker).place().unwrap().unverified();
-    assert_eq!(reason, Some(format!("Helm release shop/worker changes too, if it takes its resources from {file}")));
+    let expected = format!("Helm release shop/worker changes too, if it takes its resources from {file}");
+    assert_eq!(reason, Some(expected + "; if not, declare its source"));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_file_of_overrides_does_not_hide_the_file_below_it() {
+    let tree = sharing("prod.yaml", THREE_KEYS, MOSTLY_OVERRIDDEN).with(&[("worker.yaml", "log: debug\nport: 81\n")]);
+    assert!(tree.place().unwrap().unverified().is_some());
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_release_that_overrides_an_earlier_revision_leaves_the_edit_unverified() {
+    let newer = format!("{THREE_KEYS}cache: true\n");
+    let mut tree = sharing("prod.yaml", &newer, MOSTLY_OVERRIDDEN);
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, BEFORE, "prod.yaml", THREE_KEYS);
+    commit(&mut tree, AFTER, "prod.yaml", &newer);
+
+    assert!(tree.place().unwrap().unverified().is_some());
 }
 
 #[rstest]
-#[case::a_closer_file(TWO_KEYS, "domain: example.com\nlog: debug\nqueue: mail\n", OVERRIDDEN)]
-#[case::the_edited_key_is_overridden(
-    "domain: example.com\nresources: {requests: {cpu: 100m}}\n",
-    "domain: example.com\nresources: {requests: {cpu: 800m}}\n",
-    ""
-)]
+#[case::another_namespace("mail", MOSTLY_OVERRIDDEN, false)]
+#[case::one_override("mail", "domain: example.com\nlog: debug\nport: 80\n", true)]
+#[case::our_namespace("shop", MOSTLY_OVERRIDDEN, true)]
+#[case::only_the_keys("shop", "domain: example.org\nlog: debug\nport: 81\n", false)]
 #[ignore = "needs helm"]
-fn a_similar_release_that_the_edit_does_not_reach_is_no_doubt(
-    #[case] text: &str,
+fn a_release_of_a_chart_from_elsewhere_needs_more_evidence(
+    #[case] namespace: &str,
     #[case] of_worker: &str,
-    #[case] staging: &str,
+    #[case] is_doubt: bool,
 ) {
-    let tree = sharing("prod.yaml", text, of_worker).with(&[("staging.yaml", staging)]);
+    let mut tree = sharing("prod.yaml", THREE_KEYS, of_worker);
+    let worker = &mut tree.live.other_releases[0];
+    worker.release["chart"]["metadata"]["name"] = json!("remote");
+    namespace.clone_into(&mut worker.values.namespace);
+
+    assert_eq!(tree.place().unwrap().unverified().is_some(), is_doubt);
+}
+
+#[rstest]
+#[case::another_namespace("test", "staging.yaml", MOSTLY_OVERRIDDEN, false)]
+#[case::named_after_it("shop", "worker-prod.yaml", MOSTLY_OVERRIDDEN, false)]
+#[case::without_a_key_of_set("shop", "worker.yaml", "domain: example.com\nlog: debug\n", false)]
+#[case::by_chance("shop", "dev.yaml", MOSTLY_OVERRIDDEN, true)]
+#[ignore = "needs helm"]
+fn a_file_that_fits_better_explains_a_release(
+    #[case] namespace: &str,
+    #[case] file: &str,
+    #[case] text: &str,
+    #[case] is_doubt: bool,
+) {
+    let mut tree = sharing("prod.yaml", THREE_KEYS, MOSTLY_OVERRIDDEN).with(&[(file, text)]);
+    namespace.clone_into(&mut tree.live.other_releases[0].values.namespace);
+
+    assert_eq!(tree.place().unwrap().unverified().is_some(), is_doubt);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_release_that_overrides_the_edited_key_is_no_doubt() {
+    let text = "domain: example.com\nresources: {requests: {cpu: 100m}}\n";
+    let tree = sharing("prod.yaml", text, &text.replace("100m", "800m"));
     assert_eq!(tree.place().unwrap().unverified(), None);
 }
 
@@ -124,12 +178,12 @@ fn a_key_that_the_release_has_got_from_the_file_can_be_taken_out() {
 }
 
 #[rstest]
-#[case::other_values(&[], "domain: example.org\n")]
+#[case::other_keys(&[], "host: example.org\n")]
 #[case::a_file_with_its_name(&[("worker.yaml", SHARED)], SHARED)]
 #[case::a_file_with_all_its_values(&[("mail.yaml", "domain: example.com\nqueue: mail\n")], "domain: example.com\nqueue: mail\n")]
 #[ignore = "needs helm"]
 fn a_release_with_other_files_is_no_reader(#[case] files: &[(&str, &str)], #[case] values: &str) {
-    beside_worker(files, values).edit(&[CONFIG_FILE, "prod.yaml"]);
+    assert_eq!(beside_worker(files, values).edit(&[CONFIG_FILE, "prod.yaml"]).unverified(), None);
 }
 
 #[rstest]
