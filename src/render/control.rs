@@ -3,7 +3,8 @@
 use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
-use crate::core::model::resources::format_values;
+use crate::core::model::resources::{Setting, format_values};
+use crate::core::preflight::hazards::{Evidence, Hazard};
 use crate::core::record::standing::timeline::Author;
 use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
@@ -110,12 +111,30 @@ pub(crate) fn undo_hints(undo: &Undo) -> Vec<Hint> {
     edits.map(Hint::from).chain(steps).chain(others.iter().map(decreases::hint)).collect()
 }
 
+/// Like [`resource_changes`]. A run that goes on lowers a value from the amount that someone has raised it to.
+fn changes_after_raises(action: ControlAction, run: &Run, hazards: &[Hazard]) -> Vec<String> {
+    if action != ControlAction::Resume || action.restores(run) {
+        return resource_changes(action, run);
+    }
+
+    let mut baselines = run.distinct_baselines();
+    for hazard in hazards {
+        if let Evidence::RaisedInTemplate { amount: Some(amount), .. } = hazard.evidence {
+            for baseline in &mut baselines {
+                baseline.set(Setting { amount, ..hazard.value.clone() });
+            }
+        }
+    }
+    changes(&run.started.target, &baselines)
+}
+
 /// What confirming the action does to the pods.
 pub(crate) fn prompt(
     action: ControlAction,
     run: &Run,
     workload: &WorkloadRef,
     template: Option<TemplateFate>,
+    hazards: &[Hazard],
     context: Option<&str>,
 ) -> Prompt {
     let (resized, total) = (resized_pods(run), plural(run.started.eligible, "pod"));
@@ -141,11 +160,11 @@ pub(crate) fn prompt(
     let approval =
         run.awaited_approval().filter(|_| action == ControlAction::Resume).and_then(|step| next_step(run, step));
     Prompt::new(title)
-        .fields("change", resource_changes(action, run))
+        .fields("change", changes_after_raises(action, run, hazards))
         .fields("unchanged", run.started.kept.iter().map(|kept| format!("{}: {}", kept.slot.container, kept.slot.key)))
         .field("pods", pods)
         .fields("template", template.map(template_note))
-        .fields("approve", approval)
+        .approving(approval)
 }
 
 fn values_of_run(number: u32) -> String {
@@ -308,7 +327,7 @@ mod tests {
 
     /// The prompt without its title.
     fn effect(action: ControlAction, run: &Run) -> String {
-        prompt(action, run, &workload().reference, None, None).to_string().split_once("; ").unwrap().1.to_owned()
+        prompt(action, run, &workload().reference, None, &[], None).to_string().split_once("; ").unwrap().1.to_owned()
     }
 
     #[rstest]

@@ -19,6 +19,8 @@ pub(crate) struct Prompt {
     warnings: Vec<Diagnostic>,
     /// What `y` and `v` do, if `--verify` is offered.
     answers: Option<[String; 2]>,
+    /// It asks for the next step of a run, whose earlier steps may be those of the same command.
+    is_approval: bool,
 }
 
 impl Prompt {
@@ -64,6 +66,16 @@ impl Prompt {
     pub(crate) fn offering_verify(mut self, yes: String, verify: String) -> Self {
         self.fields.retain(|(label, _)| *label != Self::TIME);
         Self { answers: Some([yes, verify]), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn approving(self, step: Option<String>) -> Self {
+        Self { is_approval: step.is_some(), ..self.fields("approve", step) }
+    }
+
+    /// What is said if the user declines.
+    pub(crate) const fn declined(&self) -> &'static str {
+        if self.is_approval { "the step is not approved" } else { "cancelled; this request changed nothing" }
     }
 
     pub(crate) const fn offers_verify(&self) -> bool {

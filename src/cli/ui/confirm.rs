@@ -46,7 +46,7 @@ fn ask(prompt: &Prompt) -> CommandResult<PromptAnswer> {
         "y" | "yes" => PromptAnswer::Yes,
         "v" | "verify" if prompt.offers_verify() => PromptAnswer::Verify,
         _ => {
-            write_stderr("cancelled; this request changed nothing\n");
+            write_stderr(&format!("{}\n", prompt.declined()));
             PromptAnswer::No
         }
     })
@@ -59,13 +59,14 @@ pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandR
 
 pub(crate) async fn ask_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<PromptAnswer> {
     let (signals, prompt) = (signals::current()?, prompt.into());
+    let declined = prompt.declined();
     let answer = tokio::task::spawn_blocking(environment::inherit(move || ask(&prompt)));
     tokio::select! {
         biased;
         signal = signals.first() => {
             // Ends the line of the prompt.
             write_stderr("\n");
-            Err(CommandError::from_message(ErrorKind::from_signal(signal), "cancelled; this request changed nothing"))
+            Err(CommandError::from_message(ErrorKind::from_signal(signal), declined))
         }
         answer = answer => answer.unwrap_or(Ok(PromptAnswer::No)),
     }

@@ -18,8 +18,9 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
     let pending =
         workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
     let distinct_names = |name_of: fn(&FleetMember) -> Option<&str>| {
-        let names = pending.iter().filter_map(|member| name_of(member)).collect::<BTreeSet<_>>();
-        names.into_iter().collect::<Vec<_>>().join(", ")
+        let mut seen = BTreeSet::new();
+        let names = pending.iter().filter_map(|member| name_of(member)).filter(|name| seen.insert(*name));
+        names.collect::<Vec<_>>().join(", ")
     };
     let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
     let refused = workloads.iter().filter_map(|surveyed| {
@@ -55,6 +56,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
             &target.session.connection_flags,
         )
     });
+    let concurrency = fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget;
     Prompt::new(title)
         .fields("runs", run_origins(&pending, has_namespaces))
         .fields(
@@ -62,7 +64,7 @@ pub(super) fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt
             changes.map(|member| format!("{}: {}", member.workload.label(has_namespaces), member.changes.join("; "))),
         )
         .labeled(other_decreases)
-        .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
+        .fields("parallel", (pending.len() > 1).then_some(concurrency))
         .fields("skipped", skipped)
         .lines("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
 }

@@ -258,9 +258,9 @@ impl<'a> ControlRequest<'a> {
                 Ok(selected) => selected,
                 Err(reason) => return Ok(Preflight::NothingToDo(reason)),
             };
-        let prompt =
-            control::prompt(self.action, &run, reference, template_fate, session.connection.context.as_deref())
-                .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
+        let context = session.connection.context.as_deref();
+        let prompt = control::prompt(self.action, &run, reference, template_fate, &findings.hazards, context)
+            .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
         let has_policy = record.compacted.persistence.is_some() || !run.started.policy.persist.is_none();
         let changes_nothing =
             intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();
