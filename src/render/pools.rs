@@ -101,6 +101,11 @@ impl Pools {
         self.lack_of_saving().map(|text| format!("\n**Nodes:** {}.\n", prose(&text))).unwrap_or_default()
     }
 
+    /// Whether it is known that no pool's requests change.
+    pub(crate) fn are_unchanged(&self) -> bool {
+        matches!(self, Self::Read(pools) if pools.iter().all(|pool| pool.before == pool.after))
+    }
+
     fn promises_nodes(&self) -> bool {
         self.known().iter().filter_map(|pool| pool.bound.as_ref()).any(|bound| bound.could_go > 0)
     }

@@ -14,9 +14,10 @@ use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::objection::Objection;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::stored_text::commits::{is_sharing_reason, sharing_reason};
-use crate::core::review::{Decision, MAX_FIELDS, Review};
+use crate::core::review::{Decision, MAX_FIELDS, Review, Untested};
 use crate::render::connection_flags::ConnectionFlags;
 
 const COLUMNS: &[Column] = &[
@@ -24,7 +25,7 @@ const COLUMNS: &[Column] = &[
     Column::non_empty("NAMESPACE"),
     Column::new("OBJECT"),
     Column::new("DECISION"),
-    Column::new("MERGE RESTARTS IT"),
+    Column::new("RESTARTS UNDER ADOPT"),
 ];
 
 /// An object that a merge changes.
@@ -111,15 +112,15 @@ impl BranchReview {
         self.reasons.iter().find(|(known, _)| is_same(known)).map_or(&[], |(_, reasons)| reasons)
     }
 
-    /// The reason for a value that no proposal explains.
-    pub(super) fn default_reason(&self, object: &ChangedObject) -> String {
+    /// The reason for a value that no proposal explains, if git has one.
+    pub(super) fn default_reason(&self, object: &ChangedObject) -> Option<String> {
         let named = sharing_reason(object.label());
         let mut neighbors = self.reasons.iter().filter(|(other, _)| other.namespace == object.namespace);
         if let Some((other, _)) = neighbors.find(|(_, reasons)| reasons.contains(&named)) {
-            return format!("shares its resources with {}", other.label());
+            return Some(format!("shares its resources with {}", other.label()));
         }
         let shares = self.reasons_for(object).iter().any(|reason| is_sharing_reason(reason));
-        if shares { "the highest amount for a shared key" } else { "set on the branch" }.to_owned()
+        shares.then(|| "the highest amount for a shared key".to_owned())
     }
 
     /// Tells any object from the others.
@@ -152,10 +153,12 @@ pub(crate) fn table(branch: &BranchReview, columns: usize, flags: &ConnectionFla
                 .map_or_else(|| "-".to_owned(), |name| text::sanitize(name).into_owned()),
             text::sanitize(&object.label()).into_owned(),
             review.decision.name().to_owned(),
-            if review.restarts() { "yes" } else { "no" }.to_owned(),
+            restarts_cell(review).to_owned(),
         ]);
         let mut lines = Vec::from_iter(object.place().map(Line::from));
-        if let Decision::Refused(_) | Decision::CannotBeTested(_) = review.decision {
+        // The error after the table says why a source cannot be read.
+        let is_unreadable = matches!(review.decision, Decision::Refused(Objection::Unreadable(_)));
+        if matches!(review.decision, Decision::Refused(_) | Decision::CannotBeTested(_)) && !is_unreadable {
             lines.push(flags.line(review.decision.message()));
         }
         let unusual = review.new_pods().filter(|new_pods| review.needs_new_pods() && *new_pods != NewPods::Replaced);
@@ -163,13 +166,24 @@ pub(crate) fn table(branch: &BranchReview, columns: usize, flags: &ConnectionFla
         lines.extend(review.not_held.iter().map(|reason| flags.line(reason)));
         lines.extend(review.pin_violations.iter().cloned().map(Line::from));
         if !review.other_changes.is_empty() {
-            lines.push(format!("changes {}", name_list(review.other_change_names(), MAX_FIELDS)).into());
+            let untested = if review.decision == Decision::Validated { ", which no canary has tested" } else { "" };
+            lines.push(format!("changes {}{untested}", name_list(review.other_change_names(), MAX_FIELDS)).into());
         }
         let room = columns.saturating_sub(DETAIL_INDENT.len());
         details.push(lines.into_iter().flat_map(|line| page::wrap(&line.sanitized(), room)).collect::<Vec<_>>());
     }
     table.fit(columns, Spare::default());
     table.with_details(details) + "\n"
+}
+
+fn restarts_cell(review: &Review) -> &'static str {
+    match review.decision {
+        Decision::Refused(Objection::Unreadable(_)) | Decision::CannotBeTested(Untested::UnknownRevision(_)) => {
+            "unknown"
+        }
+        _ if review.restarts() => "yes",
+        _ => "no",
+    }
 }
 
 pub(crate) fn json(branch: &BranchReview) -> Value {

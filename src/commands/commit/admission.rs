@@ -35,7 +35,8 @@ async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem
     if is_answered || is_proposal {
         return next_pod.objection.as_ref().map(ToString::to_string);
     }
-    item.evidence.validated.last()?.started.not_admitted.clone()
+    let recorded = item.evidence.validated.last()?.started.not_admitted.as_ref()?;
+    Some(format!("when their run started, {recorded}; kapr could not ask admission again"))
 }
 
 /// `None` for a workload without a template that kapr can try.

@@ -270,9 +270,10 @@ impl Chooser<'_> {
             let known = live.template.settings().chain(previous).chain(present.standing.values().settings()).collect();
             let old = restrict_to_keys(&known, &left);
             if old.settings().count() < left.settings().count() {
-                let message =
-                    format!("{reason}, and kapr cannot remove a key from a manifest: {}", format_values(&left));
-                return Err(CommandError::refused(message).hint(shell(format!("git revert {}", proposal.commit))));
+                let values = format_values(&left);
+                let message = format!("git keeps the values {values}: {reason}, but kapr cannot remove a key");
+                let revert = shell(format!("git revert {}", proposal.commit));
+                return Err(CommandError::refused(message).hint(hint!["to remove them: ", revert]));
             }
 
             left.settings().for_each(|one| rejected.values.set(one));

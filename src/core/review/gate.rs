@@ -87,6 +87,9 @@ impl Gate {
         let mut warnings = match self {
             Self::Commit => return Vec::new(),
             Self::Rollout { .. } => untested("not rolled out".into()),
+            Self::Merge { .. } if matches!(review.decision, Decision::CannotBeTested(Untested::UnknownRevision(_))) => {
+                untested("the merge may replace its pods".into())
+            }
             Self::Merge { .. } if review.new_pods.is_some_and(NewPods::has_pods) => {
                 untested(hint![&effect, ", with untested values"])
             }
@@ -120,7 +123,8 @@ impl Gate {
             warnings.extend(review.pin_violations.iter().map(Hint::from));
             if !review.other_changes.is_empty() && review.pinned.is_none() {
                 let fields = name_list(review.other_change_names(), MAX_FIELDS);
-                warnings.push(hint![format!("the branch also changes {fields}, so "), effect]);
+                let link = if review.new_pods.is_none_or(NewPods::replaces_pods) { "so" } else { "and" };
+                warnings.push(hint![format!("the branch also changes {fields}, {link} "), effect]);
             }
         }
         warnings

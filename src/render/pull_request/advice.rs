@@ -6,9 +6,10 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::review::BranchReview;
 
 /// The paragraphs after the values.
-pub(super) fn advice(branches: &[BranchReview], flags: &ConnectionFlags) -> String {
+pub(super) fn advice(branches: &[BranchReview], has_changes: bool, flags: &ConnectionFlags) -> String {
     let rollback = flags.message(Suggestion::kapr("rollback").operand("TYPE/NAME").in_namespace("NAMESPACE"));
     let undo = format!("\nTo undo them, run `{rollback}`; after a merge, also `commit` and `adopt`.\n");
+    let undo = if has_changes { undo } else { String::new() };
     if branches.is_empty() {
         return undo;
     }
@@ -24,8 +25,8 @@ pub(super) fn advice(branches: &[BranchReview], flags: &ConnectionFlags) -> Stri
     };
     let adopt = flags.message(Suggestion::kapr("adopt"));
     format!(
-        "{undo}\nTo keep more, edit the value. To make that last, also annotate the workload, as in \
-         `kapr.dev/min: app=requests.cpu=500m`: a pin works on this branch. \
+        "{undo}\nIf a value is too low, edit it on this branch. To keep it from being lowered again, also annotate the \
+         workload there, as in `kapr.dev/min: app=requests.cpu=500m`. \
          A merge without `{adopt}` waits for no canary{restarts}.\n"
     )
 }

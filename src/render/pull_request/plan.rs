@@ -86,7 +86,7 @@ pub(crate) fn markdown(
         refusals: Section::list("Refused"),
         risks: Section::list("Risks"),
         added_pods: Some(0),
-        values: Section { afterword: advice(branches, &flags), ..Section::amounts() },
+        values: Section::amounts(),
         namespaces: Namespaces::default(),
         decisions: Section::list("Decisions"),
         outcomes: Section::list("Canary"),
@@ -117,6 +117,8 @@ pub(crate) fn markdown(
         text.add_findings(name, plan);
         text.add_checks(name, plan);
     }
+
+    text.values.afterword = advice(branches, text.workloads > 0, &flags);
     text.into_document(prices, pools, &flags.message(details_command(branches)))
 }
 
@@ -152,7 +154,9 @@ impl Text {
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
         let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
         let headline = headline + &pools.map(Pools::headline).unwrap_or_default();
-        let nodes = pools.map_or(Section::list("Nodes"), |pools| pools.section(Some(ONLY_RESIZES)));
+        let nodes = pools
+            .filter(|pools| !pools.are_unchanged())
+            .map_or(Section::list("Nodes"), |pools| pools.section(Some(ONLY_RESIZES)));
         let later = [&refusals, &risks, &nodes, &outcomes, &decisions, &runs, &reasons, &checks, &notes];
         if namespaces.are_several() || values.size() + later.map(Section::reserved).iter().sum::<usize>() > BUDGET {
             // The values come first. The other sections get what those leave, apart from their first lines.
@@ -211,7 +215,9 @@ impl Text {
             let review = branch.objects.iter().find(|one| one.0 == ChangedObject::from(&run.workload));
             let is_outdated = review
                 .is_some_and(|(_, review)| !run.summary.started.target.settings().all(|one| review.after.has(&one)));
-            self.add_outcome(&name(&run.workload.label(branch.has_namespaces), context), run, is_outdated);
+            let has_other_runs = branch.runs.iter().filter(|other| other.workload == run.workload).count() > 1;
+            let name = &name(&run.workload.label(branch.has_namespaces), context);
+            self.add_outcome(name, run, is_outdated, has_other_runs);
         }
     }
 
@@ -222,7 +228,7 @@ impl Text {
             None if !cuts.is_empty()
                 && matches!(review.decision, Decision::NeedsCanary(_) | Decision::CannotBeTested(_)) =>
             {
-                self.risks.add(name, ["the lower values were not compared with the usage"]);
+                self.risks.add(name, ["the new values were not compared with the usage"]);
             }
             Some(PlannedRun { report, .. }) if !report.plan.has_changes() => {
                 if let Some(hpa) = report.hpa_measuring(&cuts) {
@@ -262,7 +268,8 @@ impl Text {
         self.values.value(row);
         self.namespaces.get(namespace).add(&ValueRow { workload: short_name, ..*row });
         let container = row.container.map_or_else(String::new, |name| format!("{name} "));
-        self.reasons.add(row.workload, [format!("{container}{}: {}", row.key, row.reason)]);
+        let reason = (!row.reason.is_empty()).then(|| format!("{container}{}: {}", row.key, row.reason));
+        self.reasons.add(row.workload, reason);
     }
 
     fn add_decision(&mut self, name: &str, review: &Review) {
@@ -308,7 +315,7 @@ impl Text {
     ) {
         let namespace = object.namespace.as_deref().unwrap_or_default();
         let reasons = branch.reasons_for(object);
-        let default_reason = branch.default_reason(object);
+        let default_reason = branch.default_reason(object).unwrap_or_default();
         let Review { before, after, .. } = review;
         let changed = after.settings().filter(|setting| !before.has(setting));
         let removed = before.settings().filter(|setting| after.amount(&setting.slot).is_none());
@@ -377,7 +384,7 @@ impl Text {
         {
             self.risks.add(
                 name,
-                ["the lower values were not compared with the usage of several days; `--history=14d` does that"],
+                ["the new values were not compared with the usage of several days; `--history=14d` does that"],
             );
         }
         self.risks.add(name, report.too_large_warning(spec));
@@ -430,7 +437,8 @@ impl Text {
         ]);
     }
 
-    fn add_outcome(&mut self, name: &str, BranchRun { summary, is_finished, .. }: &BranchRun, is_outdated: bool) {
+    fn add_outcome(&mut self, name: &str, run: &BranchRun, is_outdated: bool, has_other_runs: bool) {
+        let BranchRun { summary, is_finished, .. } = run;
         let outcome = match summary.outcome.cause() {
             _ if !is_finished => "**not finished**".to_owned(),
             Some(cause) if !summary.not_restored.is_empty() => {
@@ -464,7 +472,9 @@ impl Text {
                 format!("run {}{values} was {outcome}", summary.started.run)
             },
         );
-        self.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);
+        if is_outdated || has_other_runs {
+            self.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);
+        }
     }
 }
 

@@ -139,7 +139,7 @@ impl Problem {
                 Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: shell(fetch) }
             }
             None => Self {
-                message: format!("the clone does not know the default branch of remote {remote}"),
+                message: format!("the clone lacks remote {remote}, or does not know its default branch"),
                 hint: format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}").into(),
             },
         }

@@ -54,7 +54,7 @@ pub(crate) async fn check(
             Passage::NotPushed => return Err(not_pushed(&git, deployed).await),
         }
     }
-    if let Some(error) = survey.refusal("the branch may not be merged") {
+    if let Some(error) = survey.refusal("the merge is refused") {
         let has_passed = survey.reviews().any(|(_, review)| gate.action(review) == Action::Hold);
         let commit = drop_blocked(&session.connection.namespace, args.require_canary);
         return Err(if has_passed { error.hint(hint!["to merge only what has passed: ", commit]) } else { error });
@@ -114,5 +114,4 @@ async fn not_pushed(git: &Git, deployed: &Deployed) -> CommandError {
     };
     CommandError::refused(format!("{problem}, so a merge could deploy other values than those that were read"))
         .hint(remedy)
-        .hint("kapr does not fetch, so let the merge command check the commit")
 }

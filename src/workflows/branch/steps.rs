@@ -151,7 +151,9 @@ impl StepPrinter<'_> {
             LoopStep::Push => vec![self.push()],
             LoopStep::Close => vec!["the branch has no changes left, so close its pull request".to_owned()],
             LoopStep::OpenPullRequest => self.open_pull_request(),
-            LoopStep::AwaitApproval => vec!["once it is approved:".to_owned(), self.switch_and_pull(&self.branch)],
+            LoopStep::AwaitApproval => {
+                vec!["once its pull request is approved:".to_owned(), self.switch_and_pull(&self.branch)]
+            }
             LoopStep::Canary => self.commands.canary.iter().map(|rollout| flags.show(rollout.clone())).collect(),
             LoopStep::DropBlocked => Vec::from_iter(self.on_branch("commit", " --drop-blocked")),
             LoopStep::AwaitUnblocked => vec!["once no workload blocks the merge:".to_owned()],

@@ -11,6 +11,7 @@ use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::GIT_ORIGIN;
+use crate::core::review::Action;
 
 use crate::error::CommandResult;
 use crate::repository::files::is_documentation;
@@ -42,7 +43,9 @@ impl Survey {
     pub(crate) fn object_warnings(&self) -> Vec<Hint> {
         let mut warnings = Vec::new();
         let decisions = self.decisions();
-        for (object, review) in &decisions.objects {
+        // The error has those that are refused.
+        let is_refused = |review| matches!(self.gate.action(review), Action::Refuse(_));
+        for (object, review) in decisions.objects.iter().filter(|(_, review)| !is_refused(review)) {
             let name = decisions.name_of(object);
             warnings.extend(self.gate.warnings(review).iter().map(|warning| hint![format!("{name}: "), warning]));
         }

@@ -79,7 +79,7 @@ fn a_pull_request_is_merged_in_the_work_tree() {
     let want = [
         "git -C ./shop push -u origin resize",
         "open a pull request against prod, which the cluster syncs",
-        "once it is approved:",
+        "once its pull request is approved:",
         "git -C ./shop switch resize && git -C ./shop pull --ff-only",
         "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge \
              --match-head-commit \"$(git rev-parse HEAD)\"'",

@@ -66,7 +66,7 @@ impl NewPods {
             }
             Self::AfterResume => {
                 let resume = Suggestion::kubectl("rollout").operand("resume");
-                return hint!["the merge reaches no running pod: they get the values after `", resume, "`"];
+                return hint!["the Deployment is paused, so the merge reaches no running pod until `", resume, "`"];
             }
             Self::AfterLowerPartition => {
                 "the merge reaches no running pod: they get the values when you lower the partition"

@@ -108,7 +108,7 @@ impl UnmeasuredCuts {
             ));
         }
         if !self.readiness_only.is_empty() {
-            notes.push(format!("{} was checked for readiness only", format_values(&self.readiness_only)));
+            notes.push(format!("{} was not checked against metrics", format_values(&self.readiness_only)));
         }
         notes
     }
@@ -123,5 +123,5 @@ impl UnmeasuredCuts {
 }
 
 pub(crate) fn describe_without_data(values: &ContainerResources) -> String {
-    format!("{} was checked for readiness only, because Prometheus had no data for its pods", format_values(values))
+    format!("{} was not checked against metrics, because Prometheus had no data for its pods", format_values(values))
 }
