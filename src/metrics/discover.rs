@@ -225,7 +225,8 @@ pub(crate) async fn discover(
     }
     let responses =
         join_all(candidates.iter_mut().map(|candidate| candidate.probe(clients, connection, selector, now))).await;
-    choose(&candidates, &responses).map(|candidate| candidate.source(selector.source))
+    let has_labels = !selector.source.labels.is_empty();
+    choose(&candidates, &responses, has_labels).map(|candidate| candidate.source(selector.source))
 }
 
 /// Returns the only server that has series. Services count as one server if they have the same product and namespace,
@@ -233,6 +234,7 @@ pub(crate) async fn discover(
 fn choose<'a>(
     candidates: &'a [PrometheusCandidate],
     responses: &[Result<QueryResult, String>],
+    has_labels: bool,
 ) -> Result<&'a PrometheusCandidate, DiscoveryFailure> {
     let mut servers = Vec::<(&PrometheusCandidate, BTreeSet<_>)>::new();
     let mut rejected = Vec::new();
@@ -240,7 +242,8 @@ fn choose<'a>(
         let series = match response {
             Ok(result) if !result.series.is_empty() => result.series.iter().map(|series| &series.labels).collect(),
             Ok(_) => {
-                rejected.push(format!("{} (no series for these pods)", candidate.flags()));
+                let labels = if has_labels { " with the labels of --prometheus-label" } else { "" };
+                rejected.push(format!("{} (no series for these pods{labels})", candidate.flags()));
                 continue;
             }
             Err(error) => {
@@ -337,7 +340,7 @@ mod tests {
         #[case] expected: Result<&str, usize>,
     ) {
         let candidates = candidates(&[service("a", "first", "prometheus"), service(namespace, "second", labels)]);
-        let chosen = choose(&candidates, &[Ok(with_series(1)), response]);
+        let chosen = choose(&candidates, &[Ok(with_series(1)), response], false);
         assert_eq!(chosen.map(|server| &*server.service.name).map_err(|failure| failure.candidates.len()), expected);
     }
 

@@ -18,7 +18,7 @@ use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 use crate::core::record::standing::timeline::retained::reference::{Pods, Trace};
 
-const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
+const SUGGESTION: &str = "are not checked against metrics; use --verify, or add --analyze auto";
 
 impl PreflightReport {
     /// The errors of `--require-history`.
@@ -159,7 +159,12 @@ impl PreflightReport {
     }
 
     pub(super) fn analysis_suggestion(&self, spec: &RunSpec) -> Option<String> {
-        self.lacks_analysis(spec).then(|| SUGGESTION.to_owned())
+        let lowered = self.lowered_values(spec);
+        let current = self.current_values();
+        let mut present = current.iter().flat_map(ContainerResources::settings);
+        let only_adds_limits = !present.any(|value| lowered.contains(&value.slot.key));
+        let subject = if only_adds_limits { "new limits" } else { "lower values" };
+        self.lacks_analysis(spec).then(|| format!("{subject} {SUGGESTION}"))
     }
 
     /// Whether `--verify` asks for a trial pod. The warning also covers a limit that is only below the one with which the

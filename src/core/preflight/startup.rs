@@ -16,7 +16,7 @@ use crate::core::record::startup::trial_blocker::TrialBlocker;
 use crate::core::record::startup::{StartupMode, trial};
 
 pub const NOT_TESTED: &str =
-    "startup was not tested with the lower limit; --verify-startup checks that a new pod can start with it";
+    "startup was not tested with the new limit; --verify-startup checks that a new pod can start with it";
 
 /// Inline volume types that only one node can mount read-write.
 const BLOCK_VOLUMES: [&str; 9] = [

@@ -65,7 +65,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let mut table = Table::new(COLUMNS, wide);
     let too_large = view.preflight.too_large();
     for (index, pod) in &shown {
-        let verdict = if too_large.contains(index) { "too large" } else { verdict(pod) };
+        let verdict = if too_large.contains(index) { "too large" } else { verdict(pod, view.company.is_blocked()) };
         table.row(row(view, pod, verdict, wide));
     }
     table.fit(page.line_width(), Spare { columns: &[], prose: &["CHANGE", "NOTE"] });
@@ -108,7 +108,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
         page.field("startup", description(mode));
     }
     let min_duration = plan.min_duration(&policy);
-    if plan.to_resize_count() > 0 && !min_duration.is_zero() {
+    if plan.to_resize_count() > 0 && !view.company.is_blocked() && !min_duration.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(min_duration)));
     }
     for warning in spec.policy.steps.warnings(plan.eligible().count()) {
@@ -183,7 +183,7 @@ fn pod_level_changes(plan: &Plan) -> BTreeSet<String> {
             values.map(|(key, new)| ValueChange::new(key, change.before.get(key).map(Some), new).long(Arrow::Unicode));
         format!("pod-level: {}", values.collect::<Vec<_>>().join(", "))
     };
-    changing.map(line).collect()
+    changing.filter(|change| change.before != change.after).map(line).collect()
 }
 
 /// The current values of the pods that change, or of all pods if none changes.
@@ -220,11 +220,12 @@ fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String
     [pod.name.to_string(), node, or_dash(share), verdict.into(), or_dash(change), or_dash(restarts), or_dash(note)]
 }
 
-const fn verdict(pod: &PodPlan) -> &'static str {
+const fn verdict(pod: &PodPlan, is_blocked: bool) -> &'static str {
     match &pod.eligibility {
         Ok(eligible) if eligible.is_pending => "waits",
         Ok(eligible) if eligible.at_target => "at target",
         Ok(_) if pod.step.is_none() => "no step",
+        Ok(_) if is_blocked => "blocked",
         Ok(_) => "resize",
         Err(_) => "refused",
     }
@@ -336,7 +337,8 @@ fn workload_notes(view: &PlanView<'_>, wide: bool, page: &mut Page) {
     page.messages("blocked", &errors);
     page.hints("remedy", errors.iter().filter_map(hazard_remedy));
     page.messages("note", preflight.side_effect_warnings(spec));
-    page.messages("rollback", preflight.rollback_warning().filter(|_| wide || preflight.has_full_node()));
+    let may_lack_room = preflight.has_full_node() && !view.company.is_blocked();
+    page.messages("rollback", preflight.rollback_warning().filter(|_| wide || may_lack_room));
 }
 
 fn hazard_remedy(error: &PreflightError) -> Option<Hint> {

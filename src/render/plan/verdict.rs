@@ -22,6 +22,13 @@ pub(crate) struct Company<'a> {
     pub shared_shortages: &'a [String],
 }
 
+impl Company<'_> {
+    /// Whether a refusal, its own or another's, keeps the run from starting.
+    pub(super) const fn is_blocked(&self) -> bool {
+        matches!(self.start, Start::StopsAll | Start::LeftOut | Start::HeldBack)
+    }
+}
+
 #[cfg(test)]
 impl Company<'_> {
     pub(crate) const NONE: Self = Self {

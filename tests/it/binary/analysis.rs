@@ -54,7 +54,8 @@ async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
 
     workdir.put("token", "hunter2");
     rollout(&["--prometheus-token-file=token"]).assert_error(7, &["never sent to a discovered Service", candidate]);
-    rollout(&["--prometheus-label=cluster=other"]).assert_error(7, &[candidate, "(no series for these pods)"]);
+    rollout(&["--prometheus-label=cluster=other"])
+        .assert_error(7, &[candidate, "(no series for these pods with the labels of --prometheus-label)"]);
 
     let dropped = ["container_memory_working_set_bytes", "http_server_request_duration_seconds_count"];
     cluster.sandbox.prometheus(|prometheus| prometheus.dropped = dropped.map(str::to_owned).into());

@@ -245,7 +245,7 @@ fn write_exceeds_pod_level(
     }
     write!(
         f,
-        "but the pod-level value is {pod_key} {pod_value}: lower it, or raise spec.resources.{pod_key} in its template"
+        "but the pod-level value is {pod_key} {pod_value}: ask for less, or raise spec.resources.{pod_key} in its template"
     )
 }
 

@@ -88,19 +88,19 @@ fn a_pod_that_cannot_be_resized_says_why() {
 #[case::sum_exceeds_the_pod_level(
     "requests.cpu=200m",
     "requests.cpu=200m",
-    "pod-holds-less: would need requests.cpu 210m in total across its containers, but the pod-level value is requests.cpu 200m: lower it, or raise spec.resources.requests.cpu in its template"
+    "pod-holds-less: would need requests.cpu 210m in total across its containers, but the pod-level value is requests.cpu 200m: ask for less, or raise spec.resources.requests.cpu in its template"
 )]
 #[case::one_container_exceeds_the_pod_level(
     "limits.memory=128Mi",
     "limits.memory=256Mi",
     "pod-holds-less: container \"app\" would have limits.memory \
-    256Mi, but the pod-level value is limits.memory 128Mi: lower it, or raise spec.resources.limits.memory in its template"
+    256Mi, but the pod-level value is limits.memory 128Mi: ask for less, or raise spec.resources.limits.memory in its template"
 )]
 #[case::sum_exceeds_the_pod_level_limit(
     "requests.cpu=110m,limits.cpu=150m",
     "requests.cpu=200m",
     "pod-holds-less: would need requests.cpu \
-    210m in total across its containers, but the pod-level value is limits.cpu 150m: lower it, or raise \
+    210m in total across its containers, but the pod-level value is limits.cpu 150m: ask for less, or raise \
     spec.resources.limits.cpu in its template"
 )]
 #[case::unchanged_pod_level_request(
