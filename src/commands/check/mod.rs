@@ -369,8 +369,18 @@ fn write_table(report: &Report, flags: &ConnectionFlags, columns: usize, out: &m
         }
         writeln!(out)?;
     }
-    let verdict = if report.success { "A rollout would be allowed." } else { "A rollout would be refused." };
-    writeln!(out, "{verdict}")
+    writeln!(out, "{}", verdict(report))
+}
+
+fn verdict(report: &Report) -> &'static str {
+    let mut checks = report.groups.iter().flat_map(|group| &group.checks);
+    if !report.success {
+        "A rollout would be refused."
+    } else if checks.any(permissions::is_missing_for_some_rollouts) {
+        "A rollout would be allowed, unless it needs one of the missing permissions."
+    } else {
+        "A rollout would be allowed."
+    }
 }
 
 #[cfg(test)]

@@ -57,6 +57,9 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
     }
 }
 
+/// Ends the ID of a check for a permission that only some rollouts need.
+const OPTIONAL: &str = "-optional";
+
 /// The missing permissions of each feature that the server supports, or why they are unknown.
 pub(super) struct AccessReviews(Vec<(RbacFeature, Result<Vec<Permission>, OperationError>)>);
 
@@ -99,8 +102,11 @@ impl AccessReviews {
 
     /// The permissions section of the report.
     pub(super) fn group(&self, scope: Scope<'_>) -> Group {
+        let may_roll_out = self
+            .missing(RbacFeature::Rollout)
+            .is_ok_and(|missing| missing.iter().all(|permission| !permission.required));
         let checks = self.0.iter().flat_map(|(feature, missing)| match missing {
-            Ok(missing) => feature_checks(*feature, missing, scope),
+            Ok(missing) => feature_checks(*feature, missing, scope, may_roll_out),
             Err(error) => {
                 let hint = "any missing permission is reported by the first request that needs it";
                 vec![Check::warn(format!("rights-{}", feature_name(*feature)), error.to_string(), hint)]
@@ -142,12 +148,13 @@ pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>) -> Vec<Check> {
+fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>, may_roll_out: bool) -> Vec<Check> {
     let name = feature_name(feature);
     let id = format!("rights-{name}");
     let missing_required: Vec<Permission> = missing.iter().copied().filter(|permission| permission.required).collect();
     if feature == RbacFeature::Rollout {
-        let text = format!("you have every permission that a rollout in {scope} needs");
+        let extent = if missing.is_empty() { "a rollout" } else { "a basic rollout" };
+        let text = format!("you have every permission that {extent} in {scope} needs");
         let mut checks: Vec<Check> = missing_required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
         checks.extend(by_resource(missing).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
@@ -173,6 +180,9 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>
         Check::warn(id, format!("you may {action}, but not {}: no permission to {only}", only.why), hint)
     } else if !missing.is_empty() {
         Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(missing)), hint)
+    } else if !may_roll_out && matches!(feature, RbacFeature::Adopt | RbacFeature::VerifyStartup | RbacFeature::Persist)
+    {
+        Check::pass(id, format!("{name} needs only the missing permissions of a rollout"))
     } else {
         Check::pass(id, format!("you may {action}"))
     };
@@ -186,8 +196,12 @@ fn missing_permission_check(verbs_and_resource: &str, permission: Permission) ->
     if permission.required {
         Check::fail(format!("right-{resource}"), text, hint)
     } else {
-        Check::warn(format!("right-{resource}-optional"), text, hint)
+        Check::warn(format!("right-{resource}{OPTIONAL}"), text, hint)
     }
+}
+
+pub(super) fn is_missing_for_some_rollouts(check: &Check) -> bool {
+    check.id.ends_with(OPTIONAL)
 }
 
 /// One line per resource, as in `get, watch pods`, each with its first permission. Required and optional permissions
@@ -223,7 +237,7 @@ mod tests {
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
         let missing =
             permissions_named(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
-        let checks = feature_checks(RbacFeature::Rollout, &missing, Scope::Namespace("shop"));
+        let checks = feature_checks(RbacFeature::Rollout, &missing, Scope::Namespace("shop"), true);
         let statuses: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             statuses,
@@ -243,7 +257,8 @@ mod tests {
         for (feature, permission) in
             [(RbacFeature::Evict, "create pods/eviction"), (RbacFeature::Persist, "patch deployments.apps")]
         {
-            let checks = feature_checks(feature, &permissions_named(feature, &[permission]), Scope::Namespace("shop"));
+            let checks =
+                feature_checks(feature, &permissions_named(feature, &[permission]), Scope::Namespace("shop"), true);
             assert_eq!(checks.len(), 1);
             assert_eq!(checks[0].status, Status::Warn);
             assert!(checks[0].text.contains(permission), "{}", checks[0].text);
@@ -256,7 +271,7 @@ mod tests {
             RbacFeature::Evict,
             &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"],
         );
-        let checks = feature_checks(RbacFeature::Evict, &missing, Scope::Namespace("shop"));
+        let checks = feature_checks(RbacFeature::Evict, &missing, Scope::Namespace("shop"), true);
         assert_eq!(
             checks[0].text,
             "you may evict in namespace shop, but with limitations: \
