@@ -4,8 +4,9 @@ use crate::core::model::suggestion::{Purpose, Suggestion, Verb};
 
 pub(crate) fn command_label(command: &Suggestion) -> &'static str {
     match command.purpose {
-        Purpose::OfVerb | Purpose::DeployFile => label_of_verb(command),
+        Purpose::OfVerb | Purpose::DeployFile | Purpose::WithoutSurge => label_of_verb(command),
         Purpose::IfCommitted => "if committed",
+        Purpose::HoldForMerge => "before merge",
         Purpose::Retry => "to try again",
         Purpose::FinishUndo => "to finish it",
         Purpose::FollowUp => "in a day",

@@ -490,5 +490,5 @@ async fn without_a_node_a_preferred_surge_causes_no_downtime(#[case] replicas: u
     }
     let evict = format!("evict pod/{} -n shop", shop.original_pods[0]);
     let output = shop.run(&format!("{evict} --surge=preferred --yes"), code).await;
-    assert_eq!(output.contains(&format!("next       kubectl kapr {evict}\n")), code != 0, "{output}");
+    assert_eq!(output.contains(&format!("which may cause downtime: kubectl kapr {evict}\n")), code != 0, "{output}");
 }

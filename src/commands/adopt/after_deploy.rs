@@ -287,7 +287,7 @@ impl Subject<'_> {
         let Some(error) = harm(self.before, &self.label, &findings, false) else { return Ok(false) };
         session.warn(&[error.error.to_string()]);
         if findings.lost.is_empty() {
-            session.suggest(hint!["for its pods, and the command that helps: ", command("status", &live.reference)]);
+            session.suggest(hint!["to inspect its pods: ", command("status", &live.reference)]);
         } else {
             session.suggest(deploy::keep(&live.reference, &findings.lost));
         }
@@ -351,6 +351,6 @@ impl Subject<'_> {
     fn report(&self, problem: &dyn std::fmt::Display) {
         let status = command("status", &self.before.live.reference);
         self.outlook.session.warn(&[format!("{}: {problem}", self.label)]);
-        self.outlook.session.suggest(hint!["for its pods, and the command that helps: ", status]);
+        self.outlook.session.suggest(hint!["to inspect its pods: ", status]);
     }
 }

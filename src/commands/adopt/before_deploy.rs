@@ -290,7 +290,7 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
     let again = |verb| Suggestion::kapr(verb).with_flags(&args.selection.file_flags());
     is_in_checkout.then(|| {
         CommandError::refused(format!("{label}, {reason}"))
-            .hint(hint!["to validate the values that have not failed: ", again("rollout").with_flags(" --verify")])
-            .hint(hint!["to take out failed values, and those that you remove from the file: ", again("commit")])
+            .hint(hint!["to validate the values of the file: ", again("rollout").with_flags(" --verify")])
+            .hint(hint!["to take values out of git that have failed or left the file: ", again("commit")])
     })
 }

@@ -97,8 +97,8 @@ impl<'a> Checked<'a> {
         session.warn(preflight::early_release_warning(workload, &session.cluster.workload_manager).as_slice());
 
         if target.adoptable.is_already_adopted(args.verify_startup) {
-            let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            let line = format!("{} unchanged: the template has the values of its pods{hold_note}", target.label);
+            let state = if args.waits_for_manifest() { "is not held" } else { "unchanged" };
+            let line = format!("{} {state}: the template has the values of its pods", target.label);
             // stdout may share the terminal with the progress bar.
             let mut printed = Ok(());
             progress::suspend(|| printed = session.print_notice(&line));

@@ -4,7 +4,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Resources, Setting, contains_values, format_values};
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::suggestion::{Hint, command, hint};
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::refusals::stale_template_error;
 use crate::core::record::journal::{Record, RunStarted, Stage};
@@ -140,6 +140,10 @@ pub(crate) fn warnings(
         }
         (None, _) if !started.can_be_kept() => {
             format!("replacement pods lose the values of run {}, to which admission has objected.", started.run).into()
+        }
+        (None, _) if reference.kind == WorkloadKind::Job => {
+            format!("a replacement pod loses the values of run {}, because that template cannot change.", started.run)
+                .into()
         }
         (None, _) => {
             let persist = command(persist_subcommand(reference, workload.managed_by), reference);

@@ -98,8 +98,8 @@ impl SharedNotes {
         let notes = self.lock();
         let mut rows = rows.iter().collect::<Vec<_>>();
         rows.sort_by_key(|row| !row.outcome.is_success());
-        let is_one_success = matches!(rows[..], [only] if only.outcome.is_success() && notes.reasons.is_empty());
-        let mut summary = if is_one_success { String::new() } else { notes.table(&rows, columns) + "\n" };
+        let is_one_row = rows.len() == 1 && notes.reasons.is_empty();
+        let mut summary = if is_one_row { String::new() } else { notes.table(&rows, columns) + "\n" };
         let runs =
             notes.checks.iter().map(|(checks, scope, is_single)| (*checks, scope, *is_single)).collect::<Vec<_>>();
         let needs_commit = notes.steps.iter().any(|(step, _)| step.verb == Verb::Commit);
@@ -122,7 +122,7 @@ impl SharedNotes {
             let _ = writeln!(summary, "{label:<12}  {undo}");
         }
         if let Some(undo) = &notes.undo_of_merge {
-            let _ = writeln!(summary, "to undo the merge, run on this branch: {undo}");
+            let _ = writeln!(summary, "for the steps that undo the merge, run on this branch: {undo}");
         }
         summary
     }
@@ -136,7 +136,9 @@ fn totals(rows: &[&Row], adopted: &[&Adopted], has_other_restarts: bool) -> Stri
     };
     let done = rows.iter().filter(|row| row.outcome.is_success()).count();
     let changed = rows.iter().filter(|row| row.outcome == Outcome::Done(Goal::Persisted)).count();
-    if done < rows.len() {
+    if let ([only], 0) = (rows, done) {
+        format!("{BAD} {} {}", text::sanitize(&only.label), outcome_cell(&only.outcome))
+    } else if done < rows.len() {
         format!("{BAD} {done} of {workloads} done")
     } else if adopted.is_empty() {
         format!("{GOOD} {all_done}")

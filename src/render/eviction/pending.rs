@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::wording;
 use crate::core::eviction::pending::PendingEviction;
+use crate::core::eviction::pod_state::PodState;
 use crate::render::term::text;
 
 /// A heading and two lines for each eviction, or nothing. `names_namespace` is for a list of all namespaces.
@@ -16,7 +17,8 @@ pub(crate) fn section(evictions: &[PendingEviction], names_namespace: bool, colu
         let namespace = if names_namespace { format!("{namespace}/") } else { String::new() };
         let context = context.as_ref().map(|context| format!(" in {context}")).unwrap_or_default();
         let (state, age, by) = (wording::pod_style(pod.state).2, text::age_at(pod.since, now), requesters.join(", "));
-        let line = format!("  {namespace}{}{context}: {state}, requested {age} ago by {by}", pod.name);
+        let verb = if pod.state == PodState::Requested { "" } else { "requested " };
+        let line = format!("  {namespace}{}{context}: {state}, {verb}{age} ago by {by}", pod.name);
         lines.push(text::sanitize(&line).into_owned());
         lines.extend(
             Some(wording::timed_detail(pod, now))

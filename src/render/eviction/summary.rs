@@ -13,6 +13,7 @@ use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
@@ -182,7 +183,7 @@ impl Summary {
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".into());
         }
-        next.extend(result.next.iter().cloned().map(Hint::from));
+        next.extend(result.next.iter().cloned().map(next_step));
 
         let budgets =
             not_evicted.filter_map(|pod| self.own_budgets.get(&pod.uid)).map(String::as_str).collect::<BTreeSet<_>>();
@@ -208,6 +209,13 @@ impl Fate {
         let names = text::list(self.names.iter().map(String::as_str), MAX_PODS);
         std::iter::once(self.symbol.then(format!(" {names}  ")).then(self.text)).chain(self.responders)
     }
+}
+
+fn next_step(command: Suggestion) -> Hint {
+    if command.purpose == Purpose::WithoutSurge {
+        return hint!["to evict without a surge, which may cause downtime: ", command];
+    }
+    command.into()
 }
 
 fn went_as_planned(pod: &PodResult) -> bool {

@@ -88,6 +88,10 @@ pub(crate) enum Purpose {
     Explain,
     /// A `helm upgrade` whose values file the user must name.
     DeployFile,
+    /// An `adopt` that waits while the user merges.
+    HoldForMerge,
+    /// An `evict` of pods for which no surge is possible.
+    WithoutSurge,
 }
 
 impl Suggestion {
@@ -401,7 +405,7 @@ pub(crate) fn from_git(verb: &str, namespace: &str) -> Suggestion {
 
 /// Holds the workloads of a namespace while the user merges the current branch. A record does not know the forge.
 pub(crate) fn merge_branch(namespace: &str) -> Suggestion {
-    from_git("adopt", namespace).with_flags(" --hold")
+    from_git("adopt", namespace).with_flags(" --hold").with_purpose(Purpose::HoldForMerge)
 }
 
 /// Takes the workloads out of the branch that keep the others from being merged.

@@ -127,7 +127,7 @@ impl CurrentState<'_> {
     fn check_time(&self, run: &Run) -> String {
         let minutes = self.time_until_measurable(run).as_secs().div_ceil(60);
         let when = if minutes == 0 { "now".to_owned() } else { format!("in {minutes}m") };
-        format!("the check can detect clear harm {when}, and can confirm the values after a day")
+        format!("`status --verify` can detect clear harm {when}, and can confirm the values after a day")
     }
 
     fn time_until_measurable(&self, run: &Run) -> Duration {

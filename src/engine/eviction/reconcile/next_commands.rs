@@ -10,6 +10,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
+use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::engine::eviction::OnResponderFailure;
 use crate::engine::eviction::pod_slot::PodSlot;
@@ -49,7 +50,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn eviction_of_left_pods(&self) -> Option<Suggestion> {
         let left = self.remaining().filter(|slot| self.cannot_surge(slot)).collect::<Vec<_>>();
         // Another surge would wait for a node again.
-        self.eviction_of(&left, (!self.lacks_node()).then_some(SurgePolicy::Preferred))
+        let evict = self.eviction_of(&left, (!self.lacks_node()).then_some(SurgePolicy::Preferred))?;
+        Some(evict.with_purpose(Purpose::WithoutSurge))
     }
 
     fn remaining(&self) -> impl Iterator<Item = &PodSlot> {
