@@ -33,6 +33,7 @@ use crate::core::base::quote::escape_unprintable;
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::record::journal::FLAGS_ORIGIN;
 use crate::core::record::run::policy::PolicyPatch;
 
 /// A recommendation loaded from a source.
@@ -237,7 +238,7 @@ pub async fn load(
 /// Builds a recommendation from `--set` values.
 pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecommendation, SourceError> {
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
-    let origin = Origin { source: "--set".to_owned(), document: None, line: None };
+    let origin = Origin { source: FLAGS_ORIGIN.to_owned(), document: None, line: None };
     Ok(LoadedRecommendation {
         comments: Vec::new(),
         recommendation,

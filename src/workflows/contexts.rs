@@ -16,7 +16,9 @@ pub(crate) async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) 
         match show(session).await {
             Ok(exit) => worst = worst.max(exit),
             Err(error) => {
-                warn_failed(session, &error);
+                if clusters.sessions.len() > 1 {
+                    warn_failed(session, &error);
+                }
                 failed.push(error);
             }
         }

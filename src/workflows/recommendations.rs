@@ -24,6 +24,7 @@ use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::recommender::Delivery;
+use crate::core::record::journal::FLAGS_ORIGIN;
 use crate::core::record::run::policy::{Policy, PolicyPatch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::diagnostic::Diagnostic;
@@ -211,7 +212,7 @@ impl SourceArgs {
                 "--requests, --limits and --containers cannot be used with -f, --set or --from",
             )),
             ([], [], None) => Err(no_source(chosen.first(), namespace)),
-            ([], _, None) => self.load_values("--set", chosen, session).await,
+            ([], _, None) => self.load_values(FLAGS_ORIGIN, chosen, session).await,
             ([], [], Some(_)) if self.selection.is_git() => {
                 Err(CommandError::usage("only plan, rollout, job and adopt take --from git"))
             }

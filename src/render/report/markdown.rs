@@ -112,8 +112,10 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
         let _ = writeln!(out, "- {gap}");
     }
     out.push('\n');
-    subheading(out, "How to undo it");
-    write_advice(out, &section.undo);
+    if !section.is_undone {
+        subheading(out, "How to undo it");
+        write_advice(out, &section.undo);
+    }
     subheading(out, "The run");
     for (name, value) in &section.metadata {
         let _ = writeln!(out, "- {name}: {value}");

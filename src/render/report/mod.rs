@@ -27,6 +27,7 @@ pub(crate) use self::figures::cost_change;
 use self::section::Section;
 pub(crate) use self::wording::code_span;
 use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
+use crate::core::model::resources::ResourceKey;
 use crate::core::status::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::plural;
@@ -92,7 +93,11 @@ impl Page {
                 .map(|(id, run)| Section::new(id, run, report, format, flags))
                 .collect(),
             has_prices: report.prices.is_some(),
-            figures: if totals.changed == 0 { Vec::new() } else { figures.into() },
+            figures: if totals.changed == 0 || is_only_about_limits(report, &totals) {
+                Vec::new()
+            } else {
+                figures.into()
+            },
             cost_change: cost_change(report.prices.as_ref(), &totals.change),
             changed_workloads: plural(totals.changed, "workload"),
             pods: totals.change.pods,
@@ -133,8 +138,17 @@ fn content_security_policy() -> String {
     )
 }
 
+/// The summary then says that the capacity is the same.
+fn is_only_about_limits(report: &Report, totals: &Totals) -> bool {
+    report.scope == ReportScope::Workload && totals.changed > 0 && totals.change.before == totals.change.after
+}
+
 /// Notes that explain the totals.
 fn notes(report: &Report, totals: &Totals) -> Vec<String> {
+    if is_only_about_limits(report, totals) {
+        return Vec::new();
+    }
+
     let mut notes = Vec::new();
     let has_mean_pods = report.runs.iter().any(|run| run.has_mean_pods && !run.needs_attention());
     if has_mean_pods {
@@ -152,9 +166,10 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     } else if totals.needing_attention > 0 {
         notes.push("No total: values that need attention are no saving.".to_owned());
     } else if let Some(run) = report.single_run() {
-        notes.push(match no_change_reason(&run.effect) {
-            Some(reason) if run.effect != RunEffect::Unchanged => format!("No total: {reason}."),
-            _ => "The pods' requests are unchanged.".to_owned(),
+        let is_about_requests = run.targets.iter().any(|target| ResourceKey::REQUESTS.contains(&target.key));
+        notes.extend(match no_change_reason(&run.effect) {
+            Some(reason) if run.effect != RunEffect::Unchanged => Some(format!("No total: {reason}.")),
+            _ => is_about_requests.then(|| "The pods' requests are unchanged.".to_owned()),
         });
     } else {
         notes.push("No workload has new values from a run, so there is no total.".to_owned());

@@ -7,10 +7,12 @@ use super::figures::{Figure, cost_change, key_label};
 use super::usage_chart::UsagePlot;
 use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
 use crate::core::analysis::usage::{UsageHistory, short_duration};
+use crate::core::record::evidence::CheckResult;
 use crate::core::record::journal::PodDisposition;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::{Attention, CheckedCut, FollowUp, Held};
 use crate::core::status::history::HistoryEntry;
+use crate::core::status::report::RollbackOption;
 use crate::core::status::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
 };
@@ -60,6 +62,8 @@ pub(crate) struct Section {
     /// Whether new pods get the values, or how to resume an unfinished run.
     pub next_step: Option<Advice>,
     pub undo: Advice,
+    /// The outcome says that the old values are back.
+    pub is_undone: bool,
     /// The run's metadata as labels and values, such as who started it and when.
     pub metadata: Vec<(&'static str, String)>,
     pub other_runs: Vec<OtherRunRow>,
@@ -158,6 +162,7 @@ impl Section {
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
             next_step: if needs_attention { None } else { format.next_step(run_report, flags) },
             undo: undo_advice(run_report, flags),
+            is_undone: matches!(run_report.undo, RollbackOption::Nothing) && !needs_attention,
             metadata: metadata(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),
         }
@@ -252,6 +257,16 @@ fn pod_row(row: &PodRow, run: &RunReport, format: Format) -> PodTableRow {
     }
 }
 
+/// A run that has failed in one check has not finished the others, so those are left out.
+fn checks_text(run: &RunReport, format: Format) -> String {
+    let results = [run.checks.resize_applied, run.checks.readiness, run.checks.metrics, run.checks.startup];
+    let has_failed = results.contains(&CheckResult::Failed) && !run.history_entry.summary.is_validated();
+
+    let lines = checks::quoted_lines(run.checks, &run.check_scope, |text| format.quote(text));
+    let shown = lines.into_iter().zip(results).filter(|(_, result)| !has_failed || *result != CheckResult::NotChecked);
+    shown.map(|(line, _)| line).collect::<Vec<_>>().join(", ")
+}
+
 fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'static str, String)> {
     let run = &run_report.history_entry.summary;
     let duration = age(run_report.history_entry.duration(now));
@@ -262,10 +277,7 @@ fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'st
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", format_minute(run.at)),
         ("Ended", ended),
-        (
-            "Checks",
-            checks::quoted_lines(run_report.checks, &run_report.check_scope, |text| format.quote(text)).join(", "),
-        ),
+        ("Checks", checks_text(run_report, format)),
         (if run_report.history_entry.undone_author().is_some() { "Undone by" } else { "By" }, format.quote(&run.by)),
     ];
     for takeover in &run.takeovers {
@@ -274,8 +286,10 @@ fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'st
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
     metadata.extend(preempted.map(|pods| ("Preemption", format.quote(&preempted_summary(pods)))));
     metadata.extend(run.started.reason.as_deref().map(|reason| ("Reason", format.quote(reason))));
-    metadata.push(("Values from", format.quote(&run.started.origin)));
-    metadata.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
+    metadata.push(("Values from", format.quote(run.started.shown_origin())));
+    if run.started.version != env!("CARGO_PKG_VERSION") {
+        metadata.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
+    }
     let planned_steps = ShownSteps::planned(run.started.policy.steps.shares(), run.started.eligible).count();
     let started_steps = run.nonempty_steps().count();
     if started_steps < planned_steps {

@@ -320,9 +320,14 @@ impl Format {
                 } else {
                     self.values_text(template_values)
                 };
-                format!(
-                    "Only the running pods have these values. New pods, such as those of the next deploy, get {old}."
-                )
+                match &run.history_entry.summary.started.not_admitted {
+                    Some(objection) => {
+                        format!("These values cannot be kept: {}. New pods get {old}.", self.quote(objection))
+                    }
+                    None => format!(
+                        "Only the running pods have these values. New pods, such as those of the next deploy, get {old}."
+                    ),
+                }
             }
         };
 

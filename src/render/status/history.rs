@@ -164,7 +164,7 @@ pub(crate) fn detail(
         takeovers.iter().map(|takeover| format!("{}, {}", text::sanitize(&takeover.by), text::time(takeover.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
     page.messages("reason", reason(entry));
-    page.field("origin", &text::sanitize(&started.origin));
+    page.field("origin", &text::sanitize(started.shown_origin()));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
     let ended = entry.first_ended().map(|at| format!("{}, after {duration}", text::time(at)));
@@ -282,8 +282,10 @@ const DENIED_COLUMNS: &[Column] = &[
     Column::new("DENIED"),
     Column::new("BY"),
     Column::new("RUN"),
-    Column::new("CAUSE"),
+    Column::non_empty("CAUSE"),
 ];
+
+const CAUSE: usize = 5;
 
 /// The deny-list, oldest first.
 pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: Timestamp) -> String {
@@ -303,10 +305,17 @@ pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: 
             denial.cause.to_string(),
         ]);
     }
-    if !wide {
-        table.fit(line_width, Spare { columns: &[], prose: &["CAUSE", "BY", "CHANGE"] });
+    if wide || table.width() <= line_width {
+        return table.to_string();
     }
-    table.to_string()
+
+    // A cause starts with its pod, so it would be cut off before its reason.
+    let causes = table.take_column(CAUSE);
+    let room = line_width.saturating_sub(DETAIL_INDENT.len());
+    table.fit(line_width, Spare { columns: &[], prose: &["BY", "CHANGE"] });
+    table.with_details(
+        causes.iter().map(|cause| text::wrap(cause, room, usize::MAX).into_iter().map(String::from).collect()),
+    )
 }
 
 fn denials(record: &Record) -> Vec<(&str, &Denial)> {

@@ -224,7 +224,9 @@ fn trouble_lines(mut rows: Vec<&WorkloadOverview>, all_namespaces: bool) -> Vec<
 }
 
 fn total_text(key: ResourceKey, total: UsageTotal) -> String {
-    let requested = format!("{} requested", key.display(total.requested));
+    let is_whole_cpu = key.is_cpu() && total.requested > 0 && total.requested.is_multiple_of(1000);
+    let unit = if is_whole_cpu { " CPU" } else { "" };
+    let requested = format!("{}{unit} requested", key.display(total.requested));
     match (total.used, total.unsampled_pods) {
         (None, _) => requested,
         (Some(used), 0) => format!("{} used, {requested}", display_used(key, used)),

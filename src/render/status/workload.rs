@@ -93,7 +93,7 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
         page.hints("repair", [repair_command(&status.workload, collision_count)]);
     }
-    if status.holder != LeaseHolder::Vacant || status.record.active().is_some() {
+    if status.holder != LeaseHolder::Vacant {
         page.field("locked by", &holder(&status.holder, view.now));
     }
 }
@@ -310,7 +310,8 @@ fn describe_stop(stop: &StopReason) -> String {
 fn lost_values(status: &Status, page: &mut Page) {
     page.gap();
     let lost = status.pods.iter().filter(|pod| pod.is_lost_when_replaced()).count();
-    if lost > 0 {
+    // Otherwise, the footer explains the marker.
+    if lost > 0 && status.new_pod_values.is_empty() {
         let (pods, differ) = (text::plural(lost, "pod"), if lost == 1 { "differs" } else { "differ" });
         page.line(&format!("{LOST_MARKER} lost when the pod is replaced: {pods} {differ} from the template"));
     }
@@ -328,7 +329,9 @@ fn footer(view: &StatusView<'_>, is_brief: bool, page: &mut Page) {
             (false, true) => "no longer persisted: new pods",
             (false, false) => "not persisted: new pods",
         };
-        page.line(&format!("{prefix} get {new_pod_values}"));
+        let has_marks = !is_brief && status.pods.iter().any(PodStatus::is_lost_when_replaced);
+        let marker = if has_marks { format!("{LOST_MARKER} ") } else { String::new() };
+        page.line(&format!("{marker}{prefix} get {new_pod_values}"));
     }
     if let Some(last) = last_finished(status).filter(|_| !is_brief) {
         let is_outgrown = last.is_validated() && last.started.is_outgrown();

@@ -297,7 +297,14 @@ pub struct Reference {
 /// Starts the origin of a run whose values came from a branch.
 pub(crate) const GIT_ORIGIN: &str = "git HEAD ";
 
+/// The origin of a run whose values came from `--set`, `--requests` or `--limits`.
+pub(crate) const FLAGS_ORIGIN: &str = "--set";
+
 impl RunStarted {
+    pub(crate) fn shown_origin(&self) -> &str {
+        if self.origin == FLAGS_ORIGIN { "command line" } else { &self.origin }
+    }
+
     /// Whether admission lets a template have the values, as far as is known. If not, rolling them back is the only
     /// way out, and says nothing against them.
     pub(crate) const fn can_be_kept(&self) -> bool {

@@ -61,7 +61,7 @@ pub use self::compacted::{Acceptance, CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use decreases::{Confirmed, KeptValue};
 pub use entry::{Append, Entry, Reference, RunStarted};
-pub(crate) use entry::{ExclusionReason, GIT_ORIGIN, Generations, SelectedPod};
+pub(crate) use entry::{ExclusionReason, FLAGS_ORIGIN, GIT_ORIGIN, Generations, SelectedPod};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;
 pub use rescue::{OomKill, Pace, Rescue, UnwellPods};
