@@ -1,6 +1,7 @@
 //! The lines of a fleet's summary that tell measured decreases from those that were not checked against metrics.
 
 use super::member_name;
+use crate::core::analysis::caveat::{Gap, OptionalCheck};
 use crate::core::base::name_list::name_list;
 use crate::core::record::evidence::cuts::CutEvidence;
 use crate::core::rollout::fleet::FleetItem;
@@ -31,4 +32,11 @@ pub(super) fn unmeasured_lines(items: &[FleetItem], is_multi_context: bool) -> V
         lines.push(format!("Prometheus had no data for {}", name_list(&without_data, MAX_NAMES)));
     }
     lines
+}
+
+/// What was not checked for a workload, apart from what [`unmeasured_lines`] says.
+pub(super) fn further_gaps(item: &FleetItem) -> impl Iterator<Item = &Gap> {
+    let is_named = item.cut_evidence() == Some(CutEvidence::NoData);
+    let gaps = item.outcome.checks.iter().flat_map(|checks| &checks.1.not_checked);
+    gaps.filter(move |gap| !(is_named && gap.check == OptionalCheck::Metrics && gap.subject.is_empty()))
 }

@@ -6,7 +6,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::decreases::unmeasured_lines;
+use super::decreases::{further_gaps, unmeasured_lines};
 use super::table::table;
 use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_text};
 use crate::core::base::exit::Exit;
@@ -85,7 +85,7 @@ impl Summary {
         let untested = about_members(untested);
         let scopes = || items.iter().filter_map(|item| Some(&item.outcome.checks.as_deref()?.1));
         let caveats = Caveats {
-            gaps: scopes().flat_map(|scope| &scope.not_checked).collect(),
+            gaps: items.iter().flat_map(|item| further_gaps(item)).collect(),
             remarks: scopes().flat_map(|scope| &scope.remarks).collect(),
             unrequested: Vec::from_iter((!untested.is_empty()).then_some("startup with a lower limit")),
             ..Caveats::default()

@@ -83,7 +83,7 @@ fn row(item: &FleetItem, change: String, (context, namespace, sums): (bool, bool
         cell(member.context.as_deref().unwrap_or_default(), context),
         cell(&member.workload.namespace, namespace),
         member.workload.to_string(),
-        member.pods.to_string(),
+        cell(&member.pods.to_string(), member.pods > 0),
         change,
         cell(&cpu, sums),
         cell(&memory, sums),

@@ -210,7 +210,8 @@ impl Summary {
 
     fn run_summary(&self, at: Timestamp, result: &RunResult) -> String {
         let mut out = format!("{}, revision {}", result.run, result.revision);
-        if let Some((since, started)) = &self.started {
+        // This process knows only its own user and time.
+        if let Some((since, started)) = self.started.as_ref().filter(|(_, one)| !one.resumed && !one.is_rollback) {
             let _ = write!(out, ", by {}, {}", text::sanitize(&started.operator), text::age_at(*since, at));
         }
         out

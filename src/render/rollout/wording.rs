@@ -214,6 +214,13 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) => {
             success(format!("rolled back: {}", restored_summary(result)))
         }
+        Conclusion::Ended(RunOutcome::RolledBack { cause }) if result.pods.is_empty() => {
+            if cause.denies_revision() {
+                failure("failed before any pod was changed".to_owned())
+            } else {
+                warning("ended before any pod was changed".to_owned())
+            }
+        }
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if !cause.denies_revision() => {
             warning(format!("rolled back: {}", restored_summary(result)))
         }

@@ -101,13 +101,13 @@ impl fmt::Display for Problem {
             Self::TemplateLacksValues => f.write_str("the template now has other values"),
             Self::LacksValues { pods } => write_pods(f, pods, ["does", "do"], "not have the values"),
             Self::Held => f.write_str("the workload is paused, so new pods may come from an older template"),
-            Self::KeepsValues { pods } => write_pods(f, pods, ["still has", "still have"], "the run's values"),
+            Self::KeepsValues { pods } => write_pods(f, pods, ["still has", "still have"], "values of the run"),
             Self::EarlierValuesLost { run } => write!(f, "the workload no longer has the values of run {run}"),
             Self::HadValuesBefore { pods, .. } => {
                 write_pods(f, pods, ["keeps", "keep"], "the values, which were set before the run")
             }
             Self::TemplateKeepsValues { run, source } => {
-                write!(f, "the template still has the values of run {run}, so new pods get them again")?;
+                write!(f, "the template still has values of run {run}, which new pods get again")?;
                 source.as_ref().map_or(Ok(()), |source| write!(f, " until the old ones are deployed from {source}"))
             }
             Self::UpdateBringsValues => f.write_str("an unfinished update is creating pods with the run's values"),

@@ -52,9 +52,8 @@ fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<Hint> {
     let (reference, source) = (&workload.reference, managed_by.source());
     Some(hint![
         format!(
-            "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \
-             Instead, `",
-            persist.name()
+            "{reference} is managed by {managed_by}: with this --persist, its template permanently drifts from {source}. \
+             Instead, `"
         ),
         command("commit", reference),
         format!("` writes the validated values to {source}, and `"),
@@ -108,7 +107,7 @@ mod tests {
         assert_eq!(
             reported(Persist::Pods),
             [
-                "deployment/api is managed by Argo CD: with --persist=pods its template permanently drifts from git. Instead, \
+                "deployment/api is managed by Argo CD: with this --persist, its template permanently drifts from git. Instead, \
               `kubectl kapr commit deployment/api -n shop` writes the validated values to git, and `kubectl kapr adopt \
               deployment/api -n shop -- COMMAND` deploys them without a restart"
             ]

@@ -47,8 +47,8 @@ fn problems(outcome: RunOutcome, template: &str, pods: &[PodView]) -> Vec<String
 #[case::overwritten(RunOutcome::Persisted, OLD, [NEW, NEW, NEW], &["the template now has other values"])]
 #[case::restored(undone(), OLD, [OLD, OLD, OLD], &[])]
 #[case::released(undone(), NEW, [OLD, OLD, NEW], &[
-    "1 pod still has the run's values: web-2",
-    "the template still has the values of run 1, so new pods get them again",
+    "1 pod still has values of the run: web-2",
+    "the template still has values of run 1, which new pods get again",
 ])]
 fn pods_and_template_are_compared_with_the_request(
     #[case] outcome: RunOutcome,

@@ -151,7 +151,7 @@ impl Rollout {
         if is_direct {
             let concerns_owner = observation.workload.view().is_some_and(|view| view.is_applied_server_side);
             let level = if concerns_owner { Level::Info } else { Level::Caveat };
-            report(level, "a server-side apply that changes these values needs --force-conflicts");
+            report(level, "a later server-side apply that changes these values will need --force-conflicts");
         }
         if is_direct && adds_keys {
             report(
