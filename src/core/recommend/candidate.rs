@@ -14,6 +14,7 @@ use crate::core::model::pod::qos::qos_class;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodView, QosClass};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::team_settings::{InvalidAnnotation, TeamAnnotations, TeamSettings};
+use crate::core::model::workload::Namespaced;
 use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::missing_request::MissingRequest;
@@ -27,6 +28,12 @@ pub struct Subject {
     pub kind: String,
     pub namespace: String,
     pub name: String,
+}
+
+impl Namespaced for Subject {
+    fn namespace(&self) -> &str {
+        &self.namespace
+    }
 }
 
 impl From<&WorkloadRef> for Subject {

@@ -34,6 +34,7 @@ use crate::core::analysis::usage::{UsageHistory, is_fully_covered, short_duratio
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{Hint, Suggestion, hint, new_branch, shell};
+use crate::core::model::workload::spans_namespaces;
 use crate::core::recommend::{
     Capacity, ContainerRecommendation, Inclusion, NodeFill, Note, NoteKind, SkipReason, Totals, WorkloadRecommendation,
 };
@@ -83,8 +84,7 @@ const KEYS: [ResourceKey; 4] =
 
 impl RecommendView {
     fn shows_namespaces(&self) -> bool {
-        self.all_namespaces
-            || self.workloads.windows(2).any(|pair| pair[0].workload.namespace != pair[1].workload.namespace)
+        self.all_namespaces || spans_namespaces(self.workloads.iter().map(|one| &one.workload))
     }
 
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {

@@ -43,9 +43,19 @@ impl WorkloadRef {
     }
 }
 
+pub(crate) trait Namespaced {
+    fn namespace(&self) -> &str;
+}
+
+impl Namespaced for WorkloadRef {
+    fn namespace(&self) -> &str {
+        &self.namespace
+    }
+}
+
 /// Whether the workloads need their namespaces to stay apart.
-pub(crate) fn spans_namespaces<'a>(workloads: impl IntoIterator<Item = &'a WorkloadRef>) -> bool {
-    let mut namespaces = workloads.into_iter().map(|workload| &workload.namespace);
+pub(crate) fn spans_namespaces<'a, T: Namespaced + 'a>(workloads: impl IntoIterator<Item = &'a T>) -> bool {
+    let mut namespaces = workloads.into_iter().map(Namespaced::namespace);
     namespaces.next().is_some_and(|first| namespaces.any(|other| other != first))
 }
 
