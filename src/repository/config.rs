@@ -257,6 +257,18 @@ mod tests {
     }
 
     #[test]
+    fn a_file_of_version_0_10_is_read_and_written_unchanged() {
+        let text = include_str!("../../tests/fixtures/0.10.0/kapr.yaml");
+        let config = RepositoryConfig::read(text).unwrap();
+        assert_eq!(config.releases[0].values_files, ["env/common.yaml", "env/prod.yaml"]);
+        assert_eq!(config.helmfiles[0].environment, "production");
+
+        let without_helmfiles = RepositoryConfig { helmfiles: Vec::new(), ..config.clone() };
+        let (earlier_text, _) = text.split_once("helmfiles:").unwrap();
+        assert_eq!(config.to_text(&without_helmfiles, earlier_text, Layout::default()), text);
+    }
+
+    #[test]
     fn cr_only_line_ends_lose_no_entry() {
         assert_eq!(RepositoryConfig::read(&TEXT.replace('\n', "\r")).unwrap().charts.len(), 1);
     }

@@ -16,6 +16,7 @@ const SCRIPT_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/
 const SCRIPT_0_7_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.7.0.sh");
 const SCRIPT_0_8_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.8.0.sh");
 const SCRIPT_0_9_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.9.0.sh");
+const SCRIPT_0_10_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.10.0.sh");
 /// Has the stand-in, whose header lists its switches.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci");
 const BRANCH: &str = "right-size/shop";
@@ -160,6 +161,12 @@ async fn the_script_of_0_8_0_completes_a_cycle() {
 #[ignore = "needs jq"]
 async fn the_script_of_0_9_0_completes_a_cycle() {
     Workflow::start(SCRIPT_0_9_0, "propose").await.complete_the_cycle().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn the_script_of_0_10_0_completes_a_cycle() {
+    Workflow::start(SCRIPT_0_10_0, "propose").await.complete_the_cycle().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ async fn the_marker_of_an_undo_is_written_and_read() {
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_markers_of_an_earlier_version_are_read(
-    #[values("0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0")] version: &str,
+    #[values("0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0")] version: &str,
 ) {
     let folder = format!("{}/tests/fixtures/{version}", env!("CARGO_MANIFEST_DIR"));
     let fixture = |name: &str| std::fs::read_to_string(format!("{folder}/{name}")).unwrap();
