@@ -188,7 +188,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
     // Roll back the pods first, then git.
     for (workload, ..) in workload_names() {
         let rollback = ns.spawn(&["rollback", &workload, "--yes"]).wait().expect(0);
-        assert!(rollback.stdout.contains("the template still has the values"), "{rollback:?}");
+        assert!(rollback.stdout.contains("the template still has values"), "{rollback:?}");
     }
     repository.set_cpu("25m", CPU);
     adopt(&ns, &[&script, "deliver", path, "--dir", ns.cluster_dir()]);
