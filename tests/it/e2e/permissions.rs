@@ -58,7 +58,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     bind(&ns, "mia");
     let mia = "--as=mia";
     let checked = ns.kapr(&["check", mia]).expect(0);
-    assert!(checked.stdout.contains("every permission that a rollout in namespace"), "{}", checked.stdout);
+    assert!(checked.stdout.contains("every permission that a basic rollout in namespace"), "{}", checked.stdout);
     assert!(!checked.stdout.contains('✖'), "{}", checked.stdout);
     ns.kapr(&["plan", "deploy/web", "--set", SET, "--exit-code", mia]).expect(10);
     ns.rollout("web", SET, &["--dry-run=server", mia, "-o=json"]).expect(0);

@@ -22,7 +22,7 @@ fn max_ram_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Versio
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
 
     let grown = ns.rollout("web", "app=limits.memory=600Mi", &["--steps=100%"]).expect(0);
-    let expected = "the JVM will not use the higher limit: the heap stays at 300Mi";
+    let expected = "the JVM will not use the higher limit until its next start: the heap stays at 300Mi";
     assert!(grown.stderr.contains(expected), "{}", grown.stderr);
     let refused = ns.rollout("web", "app=limits.memory=280Mi", &[]).expect(7);
     assert!(
