@@ -361,15 +361,18 @@ expect "300m 300m 200m" on_pods
 gitlab GET /2 .description >text
 shows 'RIGHT_SIZE=apply' 'web.*150m.*300m' 'web.*validated'
 
-step "a workload that --require-canary refuses is left out"
+step "a workload that kapr refuses is named in the text, and is taken out before the merge"
 kubectl rollout pause deployment/worker -n shop >/dev/null
 kubectl set resources deployment/worker -n shop --requests cpu=210m >/dev/null
 usage web=0.347 worker=0.26
 run 0 propose
-expect "300m 400m 200m" in_git $branch
-run 7 propose deployment/worker
-REQUIRE_CANARY=false run 0 propose
 expect "300m 400m 300m" in_git $branch
+gitlab GET /3 .description >text
+shows 'worker.*stale'
+gitlab POST /3/approve empty
+run 8 apply --steps 100% --pause 2s --min-ready 6s --keep-going
+expect "300m 400m 200m" in_git main
+expect "300m 400m 200m" on_pods
 
 step "passed"
 "$@"
