@@ -14,6 +14,7 @@ pub enum Deployer {
     CentralArgo,
     Helmfile,
     Helm,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only the tests of the printed steps use it, and they need sh"))]
     Kubectl,
 }
 
