@@ -158,6 +158,26 @@ pub(super) fn split_nul(listed: &str) -> impl Iterator<Item = &str> {
     listed.split('\0').filter(|name| !name.is_empty())
 }
 
+/// One commit in the output of `git log -z --name-only`.
+pub(super) struct LoggedCommit<'a> {
+    /// What the format gives after its slash.
+    pub header: &'a str,
+    pub files: Vec<&'a str>,
+}
+
+/// The format must start with a slash, as no path does.
+pub(super) fn split_log(log: &str) -> Vec<LoggedCommit<'_>> {
+    let mut commits = Vec::new();
+    for field in split_nul(log) {
+        if let Some(header) = field.strip_prefix('/') {
+            commits.push(LoggedCommit { header, files: Vec::new() });
+        } else if let Some(last) = commits.last_mut() {
+            last.files.push(field.trim_start_matches('\n'));
+        }
+    }
+    commits
+}
+
 /// It starts no program, because every command asks.
 pub(crate) fn is_in_work_tree(directory: &Path) -> bool {
     directory.is_absolute() && directory.ancestors().any(|directory| directory.join(".git").exists())

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::git::{Git, GitError, split_nul};
+use super::git::{Git, GitError, split_log};
 
 /// A changed line that can change a request or limit: a value, a key of Helm values or of a JSON patch, or a path in a
 /// kustomization. It leaves out most releases, which change an image.
@@ -30,22 +30,22 @@ pub(crate) struct LogEntry {
 impl Git {
     /// The commits of a range, newest first.
     pub(crate) async fn log(&self, range: &str) -> Result<Vec<LogEntry>, GitError> {
-        // No path starts with a slash.
         let format = "--format=/%h %B";
         let options =
             ["-z", format, "--no-show-signature", "--topo-order", "--name-only", "--no-renames", "-m", range, "--"];
         let log = self.query("log", &options).await?;
 
         let mut entries = Vec::<LogEntry>::new();
-        for field in split_nul(&log) {
-            match (field.strip_prefix('/').and_then(|header| header.split_once(' ')), entries.last_mut()) {
-                // A merge is listed once for each parent.
-                (Some((id, _)), Some(last)) if last.id == id => {}
-                (Some((id, message)), _) => {
-                    entries.push(LogEntry { id: id.to_owned(), message: message.to_owned(), files: BTreeSet::new() });
+        for commit in split_log(&log) {
+            let Some((id, message)) = commit.header.split_once(' ') else { continue };
+            let files = commit.files.into_iter().map(str::to_owned);
+
+            // A merge is listed once for each parent.
+            match entries.last_mut().filter(|last| last.id == id) {
+                Some(merge) => merge.files.extend(files),
+                None => {
+                    entries.push(LogEntry { id: id.to_owned(), message: message.to_owned(), files: files.collect() });
                 }
-                (None, Some(last)) => drop(last.files.insert(field.trim_start_matches('\n').to_owned())),
-                (None, None) => {}
             }
         }
         Ok(entries)

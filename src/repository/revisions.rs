@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::CONFIG_FILE;
 use super::deploy::HEAD;
 use super::files::{Edits, is_yaml};
-use super::git::split_nul;
+use super::git::{LoggedCommit, split_log, split_nul};
 use super::git_commits::RemoteBranch;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
@@ -164,20 +164,12 @@ impl DeployedBranch {
         let limit = format!("--max-count={limit}");
         let paths = files.iter().map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
 
-        // No path starts with a slash.
         let mut arguments = vec!["log", "-z", "--format=/%H %ct", "--no-show-signature", "--first-parent", "-m"];
         arguments.extend(["--name-only", "--no-renames", "--no-follow", "--diff-filter=M", &limit, tip, "--"]);
         arguments.extend(paths.iter().map(String::as_str));
 
-        let mut changes = Vec::<Change>::new();
-        for field in split_nul(&git(&self.root, &arguments).unwrap_or_default()) {
-            if let Some(change) = field.strip_prefix('/').and_then(parse_header) {
-                changes.push(change);
-            } else if let Some(last) = changes.last_mut() {
-                last.files.push(field.trim_start_matches('\n').to_owned());
-            }
-        }
-        changes
+        let log = git(&self.root, &arguments).unwrap_or_default();
+        split_log(&log).into_iter().filter_map(parse_change).collect()
     }
 }
 
@@ -188,8 +180,8 @@ fn git(root: &Path, arguments: &[&str]) -> Option<String> {
     String::from_utf8(output.stdout).ok()
 }
 
-fn parse_header(header: &str) -> Option<Change> {
-    let (commit, seconds) = header.split_once(' ')?;
+fn parse_change(logged: LoggedCommit<'_>) -> Option<Change> {
+    let (commit, seconds) = logged.header.split_once(' ')?;
     let at = Timestamp::from_second(seconds.trim().parse().ok()?).ok()?;
-    Some(Change { commit: commit.to_owned(), at, files: Vec::new() })
+    Some(Change { commit: commit.to_owned(), at, files: logged.files.into_iter().map(str::to_owned).collect() })
 }
