@@ -100,6 +100,8 @@ impl PlanTable<'_> {
         let stopping = self.items.iter().position(|item| self.is_abridged && item.member.start == Start::StopsAll);
         let others = self.items.iter().enumerate().filter(|(index, _)| Some(*index) != stopping).map(|(_, item)| item);
         let mut explained = others.filter(|item| !item.outcome.reason.is_empty()).collect::<Vec<_>>();
+        // The decisions on the branch, above the table, have the reason.
+        explained.retain(|item| !item.member.is_refused_by_branch);
         explained.sort_by_key(|item| !is_refused(item));
 
         let is_multi_context = self.differs(|member| &member.context);

@@ -90,6 +90,9 @@ pub(crate) struct FleetMember {
     /// Its nodes have too little free capacity for the change.
     #[serde(skip)]
     pub lacks_capacity: bool,
+    /// The decision on its branch is a refusal.
+    #[serde(skip)]
+    pub is_refused_by_branch: bool,
     /// Why having nothing to do does not let later waves start.
     #[serde(skip)]
     pub doubt: Option<&'static str>,
@@ -149,6 +152,7 @@ impl FleetMember {
             warning: None,
             startup_warning: None,
             lacks_capacity: false,
+            is_refused_by_branch: false,
             doubt: None,
             restores: false,
             has_unfinished_or_validated_run: false,
@@ -209,6 +213,7 @@ impl FleetMember {
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
+            is_refused_by_branch: preflight.safety.branch_refusal.is_some(),
             doubt: (!preflight.safety.unhealthy.is_empty())
                 .then_some("its pods have crashed at their values")
                 .or(was_aborted(preflight, spec)
