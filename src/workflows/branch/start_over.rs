@@ -10,9 +10,11 @@ use super::steps::WorkTree;
 use super::{BranchReader, Survey};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::write_stderr_verbatim;
+use crate::core::base::name_list::name_list;
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::suggestion::Suggestion;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::error::CommandResult;
 use crate::manifest::export::{Export, yaml};
@@ -23,8 +25,22 @@ const SHORT_ID: usize = 7;
 
 pub(crate) struct StartOver {
     pub reason: String,
-    /// A heading, and then the commands.
+    /// A heading, the commands, and what to expect of them.
     pub lines: Vec<String>,
+}
+
+/// What the commits of the branch change.
+#[derive(Default)]
+struct OwnValues {
+    /// A recommendation for each workload.
+    documents: Vec<String>,
+    /// The values that are in no document, because the deployed branch has changed them too.
+    left_out: Vec<LeftOut>,
+}
+
+struct LeftOut {
+    workload: WorkloadRef,
+    keys: BTreeSet<ResourceKey>,
 }
 
 impl Deployed {
@@ -64,7 +80,7 @@ impl Survey {
         let misplaced = self.deployed.iter().find_map(|deployed| Some((deployed, deployed.misplacement()?)));
         let Some((deployed, reason)) = misplaced else { return Ok(None) };
         let start = deployed.detour.as_ref().map_or(&deployed.base, |detour| &detour.start);
-        let documents = Box::pin(self.own_values(reader, start)).await?;
+        let OwnValues { documents, left_out } = Box::pin(self.own_values(reader, start)).await?;
         if documents.is_empty() {
             return Ok(None);
         }
@@ -78,7 +94,7 @@ impl Survey {
         let onto = shell_quote(&deployed.branch.name());
 
         let mut lines = vec![
-            format!("to write only its values on top of {onto}, where a canary that has passed still counts:"),
+            format!("to write only its values on top of {onto}:"),
             format!("{git} switch --no-track -c resize-{head:.SHORT_ID$} {onto}"),
         ];
         if has_own_declarations(reader, deployed).await {
@@ -87,28 +103,41 @@ impl Survey {
         }
         let flags = format!(" -f {}{}", tree.shell_path(&file.to_string_lossy()), tree.flags.checkout());
         lines.push(tree.flags.message(Suggestion::kapr("commit").with_flags(&flags)));
+
+        lines.push("A canary that has passed still counts there.".to_owned());
+        for LeftOut { workload, keys } in left_out {
+            let keys = name_list(keys.iter().map(ResourceKey::to_string), usize::MAX);
+            lines.push(format!("That leaves out {keys} of {workload}, which {onto} has changed."));
+        }
         Ok(Some(StartOver { reason, lines }))
     }
 
-    /// A recommendation for each workload that the commits after `start` change. A hotfix on the deployed branch stays.
-    async fn own_values(&self, reader: &BranchReader, start: &str) -> CommandResult<Vec<String>> {
+    /// Reads the commits after `start`. A hotfix on the deployed branch stays.
+    async fn own_values(&self, reader: &BranchReader, start: &str) -> CommandResult<OwnValues> {
         let touched = self.touched.iter().map(|touched| (&touched.workload, &touched.source));
         let others = self.other_sources.iter().map(|other| (&other.reference, &other.source));
 
-        let mut documents = Vec::new();
+        let mut own = OwnValues::default();
         for (workload, source) in touched.chain(others) {
             let branch = &source.values;
             let at_start = Box::pin(reader.values_at(workload, start)).await?.unwrap_or_else(|| branch.base.clone());
             let changed = branch.head.settings().filter(|one| !at_start.has(one));
-            let values: ContainerResources =
-                changed.filter(|one| branch.deployed.amount(&one.slot) == branch.base.amount(&one.slot)).collect();
+            let (movable, overtaken): (Vec<_>, Vec<_>) =
+                changed.partition(|one| branch.deployed.amount(&one.slot) == branch.base.amount(&one.slot));
 
+            let lost = overtaken.iter().filter(|one| !branch.deployed.has(one));
+            let keys = lost.map(|one| one.slot.key).collect::<BTreeSet<_>>();
+            if !keys.is_empty() {
+                own.left_out.push(LeftOut { workload: workload.clone(), keys });
+            }
+
+            let values = ContainerResources::from_iter(movable);
             if let Ok(recommendation) = &Recommendation::new(workload.clone(), values) {
-                documents
+                own.documents
                     .push(yaml(&Export { recommendation, template: None, header_lines: &[] }.recommendation_file()));
             }
         }
-        Ok(documents)
+        Ok(own)
     }
 }
 

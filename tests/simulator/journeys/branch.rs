@@ -96,6 +96,31 @@ async fn a_stale_or_unreadable_branch_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_conflicting_branch_starts_over_without_the_value_that_main_has_changed() {
+    let mut journey = Journey::on_branch().await;
+    journey.edit("api.yaml", "cpu: 100m", "cpu: 50m");
+    journey.push_all();
+    journey.kapr("rollout deploy/api --from git --yes", 0).await;
+    let head = journey.quiet_git("rev-parse --short=7 HEAD");
+    let head = head.trim();
+
+    journey.git("switch main");
+    journey.push_edit("100m", "300m");
+    journey.apply("The hotfix is deployed.", &journey.read("web.yaml")).await;
+    journey.git("switch resize");
+    journey.kapr("plan --from git --exit-code", 7).await;
+
+    journey.git(&format!("switch --no-track -c resize-{head} origin/main"));
+    journey.kapr(&format!("commit -f ./.git/kapr-{head}.yaml --yes"), 0).await;
+    journey.git("push origin HEAD");
+    journey.kapr("adopt --from git --hold --dry-run", 0).await;
+
+    assert_eq!(journey.committed_cpu("api"), "50m");
+    assert_eq!(journey.committed_cpu("web"), "300m");
+    assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
 async fn changes_that_no_canary_can_test_are_named() {
     let mut journey = Journey::on_branch().await;
     journey.edit("api.yaml", "cpu: 100m, ", "");
