@@ -101,6 +101,8 @@ mod trial_room;
 mod undo;
 #[cfg(test)]
 mod verdict;
+#[cfg(test)]
+mod world;
 
 #[cfg(test)]
 fn env_number(name: &str) -> Option<u64> {
