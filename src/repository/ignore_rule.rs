@@ -36,6 +36,14 @@ struct Field {
     path: Vec<String>,
 }
 
+/// One step of a rule's path.
+#[derive(PartialEq, Eq)]
+enum Step<'a> {
+    Literal(&'a str),
+    /// The `[]` of jq. A JSON pointer has no wildcard.
+    Each,
+}
+
 impl Applies {
     const fn only_if(self, condition: bool) -> Self {
         if condition { self } else { Self::No }
@@ -169,8 +177,8 @@ impl Field {
     }
 
     fn is_below_pointer(&self, pointer: &str) -> Applies {
-        let steps = pointer.split('/').skip(1).collect::<Vec<_>>();
-        Applies::Certainly.only_if(!steps.is_empty() && self.starts_with(&steps))
+        let steps = pointer.split('/').skip(1).map(Step::Literal).collect::<Vec<_>>();
+        Applies::Certainly.only_if(self.starts_with(&steps))
     }
 
     /// Evaluates paths, `[]`, and the selection of a container by its name.
@@ -193,13 +201,18 @@ impl Field {
         if path.contains(['(', ',']) || path.contains("..") {
             return Applies::Possibly.only_if(path.contains("resources"));
         }
-        let path = path.replace("[]", ".*");
-        let steps = path.split(['.', '[', ']', '"']).filter(|step| !step.is_empty()).collect::<Vec<_>>();
-        applies.only_if(!steps.is_empty() && self.starts_with(&steps))
+        let mut steps = Vec::new();
+        for (index, part) in path.split("[]").enumerate() {
+            steps.extend((index > 0).then_some(Step::Each));
+            steps.extend(part.split(['.', '[', ']', '"']).filter(|step| !step.is_empty()).map(Step::Literal));
+        }
+        applies.only_if(self.starts_with(&steps))
     }
 
-    fn starts_with(&self, steps: &[&str]) -> bool {
-        steps.len() <= self.path.len() && steps.iter().zip(&self.path).all(|(step, own)| step == own || *step == "*")
+    fn starts_with(&self, steps: &[Step<'_>]) -> bool {
+        let mut pairs = steps.iter().zip(&self.path);
+        let matches = pairs.all(|(step, own)| *step == Step::Each || *step == Step::Literal(own));
+        matches && (1..=self.path.len()).contains(&steps.len())
     }
 }
 
@@ -232,6 +245,7 @@ mod tests {
     #[case("jsonPointers: [/POD/containers/1/resources]", Some(true))]
     #[case("jsonPointers: [/POD/containers/0/resources, /spec/replicas]", None)]
     #[case("jsonPointers: [/POD/containers/1/resources/limits]", None)]
+    #[case("jsonPointers: ['/POD/containers/*/resources']", None)]
     #[case("name: api, jsonPointers: [/spec/template]", None)]
     #[case("jqPathExpressions: ['ALL[]?.resources']", Some(true))]
     #[case("jqPathExpressions: ['ALL[].image']", None)]
@@ -245,6 +259,12 @@ mod tests {
         let respected = format!("{rules}, syncPolicy: {{syncOptions: [{RESPECT}]}}");
         assert_eq!(certainty("argoproj.io/v1alpha1", "Application", &respected), want);
         assert_eq!(certainty("argoproj.io/v1alpha1", "Application", &rules), want.map(|_| false));
+    }
+
+    #[test]
+    fn a_star_is_no_wildcard_for_flux() {
+        let spec = "ignore: [{paths: ['/POD/containers/*/resources']}]";
+        assert_eq!(certainty("kustomize.toolkit.fluxcd.io/v1", "Kustomization", spec), None);
     }
 
     #[rstest]
