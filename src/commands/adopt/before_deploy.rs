@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use super::preflight::may_bypass_owner;
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
 use crate::cli::ui::streams::{inform, note};
@@ -293,4 +292,10 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
             .hint(hint!["to validate the values of the file: ", again("rollout").with_flags(" --verify")])
             .hint(hint!["to take values out of git that have failed or left the file: ", again("commit")])
     })
+}
+
+/// Whether the deploy command seems to write templates itself. That is only a hint, so it decides only a warning.
+fn may_bypass_owner(command: &[String]) -> bool {
+    let mut words = command.iter().flat_map(|argument| argument.split([' ', '/']));
+    words.any(|word| ["kubectl", "helm"].contains(&word))
 }

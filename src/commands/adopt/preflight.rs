@@ -57,6 +57,10 @@ impl<'a> Checked<'a> {
     fn take(&mut self, args: &AdoptArgs, workload: CheckedWorkload<'a>) -> CommandResult<()> {
         let CheckedWorkload { session, reference, check, ignore_rule } = workload;
         let label = label(args, session, &reference);
+        if let Some(rule) = ignore_rule.as_ref().filter(|rule| rule.is_certain) {
+            let warning = format!("{rule}; unless the deploy writes the template itself, {REMEDY}");
+            self.warnings.push(session.warning(warning).about([label.clone()]));
+        }
         self.ignore_rules.extend(ignore_rule.map(|rule| (label.clone(), rule)));
         match check {
             AdoptionCheck::Ready(adoptable) => {
@@ -175,7 +179,7 @@ struct CheckedWorkload<'a> {
     ignore_rule: Option<IgnoreRule>,
 }
 
-/// Refuses to wait for values that the owner is certain to ignore. Returns a rule that only may have that effect.
+/// A rule is no reason to refuse, because the deploy may bypass the owner.
 async fn check_owner(
     args: &AdoptArgs,
     snapshot: &Snapshot,
@@ -183,21 +187,7 @@ async fn check_owner(
 ) -> CommandResult<Option<IgnoreRule>> {
     let (AdoptionCheck::Ready(adoptable), true) = (check, args.waits_for_manifest()) else { return Ok(None) };
     let reader = snapshot.checkout.as_ref().map(|checkout| &checkout.reader);
-    let rule = ignore_rule(&snapshot.session, reader, &adoptable.workload, &adoptable.validated.values).await?;
-
-    match rule {
-        Some(rule) if rule.is_certain && !may_bypass_owner(&args.command) => {
-            let label = label(args, &snapshot.session, &adoptable.workload.reference);
-            Err(CommandError::refused(format!("{label} would wait in vain: {rule}")).hint(REMEDY))
-        }
-        rule => Ok(rule),
-    }
-}
-
-/// Whether the deploy command may write the template itself.
-pub(super) fn may_bypass_owner(command: &[String]) -> bool {
-    let mut words = command.iter().flat_map(|argument| argument.split([' ', '/']));
-    words.any(|word| ["kubectl", "helm"].contains(&word))
+    ignore_rule(&snapshot.session, reader, &adoptable.workload, &adoptable.validated.values).await
 }
 
 pub(super) async fn check_all<'a>(

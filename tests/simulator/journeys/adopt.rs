@@ -69,3 +69,23 @@ async fn an_admission_policy_keeps_the_values_at_the_next_deploy() {
     assert_eq!(journey.pods("web", CPU), ["150m"; 3]);
     assert_snapshot!(journey.transcript());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_ignores_the_resources_but_the_command_applies_them() {
+    let tracked = "namespace: shop, annotations: {argocd.argoproj.io/tracking-id: 'web:apps/Deployment:shop/web'}";
+    let mut journey = Journey::start(&[web().replace("namespace: shop", tracked)]).await;
+    let application = "{apiVersion: argoproj.io/v1alpha1, kind: Application, metadata: {name: web, namespace: shop}, spec: {
+        ignoreDifferences: [{group: apps, kind: Deployment, jsonPointers: [/spec/template/spec/containers/0/resources]}],
+        syncPolicy: {syncOptions: [RespectIgnoreDifferences=true]}}}";
+    journey.apply("The Application ignores the container's resources.", application).await;
+    journey.kapr("rollout deploy/web --requests=cpu=150m --yes", 0).await;
+    let pods = journey.pod_uids();
+
+    journey.edit("web.yaml", "100m", "150m");
+    journey.kapr("adopt deploy/web --hold-timeout=10s --yes -- true", 5).await;
+    journey.kapr("adopt deploy/web --yes -- ./deploy", 0).await;
+
+    assert_eq!(journey.template("web", CPU), "150m");
+    assert_eq!(journey.pod_uids(), pods);
+    assert_snapshot!(journey.transcript());
+}
