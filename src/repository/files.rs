@@ -289,6 +289,13 @@ impl<'a> Snapshot<'a> {
         parsed_edits.limit_to(MAX_EDITED);
         parsed_edits.get_or_compute(text.to_string(), || json_documents(&text).into())
     }
+
+    /// The file as Helm reads a values file.
+    pub(crate) fn values(&self, name: &str) -> Value {
+        let mut values = Value::Object(serde_json::Map::new());
+        super::json::merge_maps(&mut values, &self.cached_documents(name));
+        values
+    }
 }
 
 fn extension(name: &str) -> &str {

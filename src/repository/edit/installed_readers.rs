@@ -9,6 +9,7 @@
 //! | all values of the file, or of a recent revision | refused |
 //! | the same, but its own amounts for the edited keys, which may come from a later file | not verified |
 //! | the same and more, but the file is named after our release, which has another chart | not verified |
+//! | the same, but another chart that the repository lacks, in another namespace | not verified |
 //! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
 //!
 //! A release that lacks a key of the file was not installed with it, because Helm keeps every key that it is given.
@@ -24,7 +25,7 @@ use crate::manifest::path::Segment;
 use crate::repository::discovery::helmfile::fits;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::json::{self, JsonPath, merge_maps, string};
+use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{OtherRelease, ReleaseValues};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 
@@ -47,7 +48,7 @@ impl Lookup<'_> {
             return None;
         }
 
-        let values = values_of(Snapshot { edits: &Edits::new(), ..self.snapshot }, file);
+        let values = self.deployed_values(file);
         let current = contains(&release.values, &values).then(|| values.clone());
         let reading = match current.or_else(|| self.earlier_revision(release, file, &values)) {
             Some(_) if self.equals_other_file(release, file, &values) => return None,
@@ -55,6 +56,13 @@ impl Lookup<'_> {
             None => self.with_overrides(release, file, &values)?,
         };
         (!self.is_given_other_files(release, file)).then_some(reading)
+    }
+
+    /// What another release may have got from its own file. It may have been deployed from this checkout since ours was.
+    fn possible_values(&self, file: &str) -> Vec<Value> {
+        let mut values = self.recent_values(file);
+        values.push(Snapshot { edits: &Edits::new(), ..self.snapshot }.values(file));
+        values
     }
 
     /// The one that a release has which awaits its upgrade. A file often starts as a copy of another environment's.
@@ -65,7 +73,7 @@ impl Lookup<'_> {
 
         let earlier = self.recent_values(file).iter().find(|earlier| contains(&release.values, earlier)).cloned()?;
         let mut named_after = self.other_values_files(file).filter(|other| release.names(other));
-        (!named_after.any(|other| release.has_a_key_of(&values_of(self.snapshot, other)))).then_some(earlier)
+        (!named_after.any(|other| release.has_a_key_of(&self.deployed_values(other)))).then_some(earlier)
     }
 
     /// For a release that has other values for some keys of the file, or of a recent revision.
@@ -82,7 +90,8 @@ impl Lookup<'_> {
         // Beside our release, the file of another environment may fit by chance.
         let is_beside_us = release.namespace == self.release_namespace();
         let mut others = self.other_values_files(file).filter(|other| !is_beside_us || release.hints_at(other, file));
-        let has_better_file = others.any(|other| release.fits_better(&values_of(self.snapshot, other), &reading));
+        let has_better_file =
+            others.any(|other| self.possible_values(other).iter().any(|values| release.fits_better(values, &reading)));
         (!reading.overridden.is_empty() && !has_better_file).then_some(reading)
     }
 
@@ -111,7 +120,7 @@ impl Lookup<'_> {
         others.any(|other| {
             (is_only_a_part || release.names(other))
                 && catalog.may_be_values(other)
-                && release.equals(&values_of(self.snapshot, other))
+                && self.possible_values(other).iter().any(|values| release.equals(values))
         })
     }
 }
@@ -173,8 +182,8 @@ impl Verifier<'_> {
         }
 
         let Reading { given, overridden } = reading;
-        let new = values_of(new_tree, file);
-        let mut changed = json::differences(&values_of(Snapshot { edits: &Edits::new(), ..new_tree }, file), &new);
+        let new = new_tree.values(file);
+        let mut changed = json::differences(&Snapshot { edits: &Edits::new(), ..new_tree }.values(file), &new);
         // `--set` can change a single item of a list, so this compares the items too.
         let overridden_leaves = installed.differing_keys(&expected_keys(&installed.values, &given), &given);
         changed.retain(|path| !overridden_leaves.contains(path));
@@ -187,7 +196,7 @@ impl Verifier<'_> {
             .iter()
             .all(|path| json::get(&given, path).is_null() && !json::get(&installed.values, path).is_null());
         let may_be_chance = !installed.equals(&given) && self.is_named_only_after_us(other, file);
-        let is_likely = overridden.is_empty() && !has_own_amounts && !may_be_chance;
+        let is_likely = overridden.is_empty() && !has_own_amounts && !may_be_chance && !self.is_stranger(other);
         let label = format!("Helm release {}/{}", installed.namespace, installed.name);
         Some(Affected {
             unrendered_reason: comparison.err(),
@@ -205,6 +214,12 @@ impl Verifier<'_> {
 
         let is_other_software = !self.has_our_chart(other) || overridden.iter().any(|path| is_image_name(path));
         only_has_the_shape && is_other_software && self.local_chart(&other.release).is_none()
+    }
+
+    /// Whether it runs in another namespace, from another chart that this repository lacks. Such charts share files too.
+    fn is_stranger(&self, other: &OtherRelease) -> bool {
+        let is_elsewhere = other.values.namespace != self.lookup.release_namespace();
+        is_elsewhere && !self.has_our_chart(other) && self.local_chart(&other.release).is_none()
     }
 
     fn has_our_chart(&self, other: &OtherRelease) -> bool {
@@ -247,12 +262,6 @@ impl Verifier<'_> {
         let rerender = || catalog.renderer.render_again(snapshot, &before, Some(release), &old).objects;
         Ok(Changes::between(&old.objects, &new.objects, |_, _| false, rerender).first().is_some())
     }
-}
-
-fn values_of(snapshot: Snapshot<'_>, file: &str) -> Value {
-    let mut values = json!({});
-    merge_maps(&mut values, &snapshot.cached_documents(file));
-    values
 }
 
 fn chart_name(release: &Value) -> &str {

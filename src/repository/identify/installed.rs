@@ -10,7 +10,7 @@ use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::Doubt;
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath};
-use crate::repository::render::build::{Build, HelmBuild};
+use crate::repository::render::build::Build;
 use crate::repository::render::helm::user_values;
 
 impl Lookup<'_> {
@@ -71,10 +71,14 @@ impl Lookup<'_> {
     pub(crate) fn recent_values(&self, file: &str) -> Vec<Value> {
         let deployed_at = self.live.deployed_at();
         let since = deployed_at.checked_sub(SignedDuration::from_hours(30 * 24)).unwrap_or(Timestamp::MIN);
-        let helm = HelmBuild { files: vec![file.to_owned()], ..HelmBuild::default() };
 
-        let revisions = self.deployed_branch().revisions(&helm.files, since, deployed_at);
-        revisions.iter().map(|edits| user_values(Snapshot { edits, ..self.snapshot }, &helm)).collect()
+        let revisions = self.deployed_branch().revisions(&[file.to_owned()], since, deployed_at);
+        revisions.iter().map(|edits| Snapshot { edits, ..self.snapshot }.values(file)).collect()
+    }
+
+    /// The file at the tip of the deployed branch. No release has an edit of the checked-out branch yet.
+    pub(crate) fn deployed_values(&self, file: &str) -> Value {
+        Snapshot { edits: &self.deployed_branch().contents, ..self.snapshot }.values(file)
     }
 
     /// Whether no other file supplies an installed value that this one lacks.

@@ -72,7 +72,7 @@ fn the_only_file_that_has_had_the_values_is_the_source() {
 }
 
 /// Makes the last commit the tip of the deployed branch.
-fn publish(tree: &mut WorkTree) {
+pub(super) fn publish(tree: &mut WorkTree) {
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(tree.directory.path()).output().unwrap();
     let commit = String::from_utf8(output.stdout).unwrap().trim().to_owned();
     tree.default_branch = Some(git_commits::RemoteBranch { remote: "origin".into(), branch: "main".into(), commit });

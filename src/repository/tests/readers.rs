@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use super::deployed::{AFTER, BEFORE, commit, git};
+use super::deployed::{AFTER, BEFORE, commit, git, publish};
 use super::helm::{BLOCK, installed, stored_release, template};
 use super::*;
 use crate::repository::live::{OtherRelease, ReleaseValues};
@@ -184,6 +184,53 @@ fn a_key_that_the_release_has_got_from_the_file_can_be_taken_out() {
 #[ignore = "needs helm"]
 fn a_release_with_other_files_is_no_reader(#[case] files: &[(&str, &str)], #[case] values: &str) {
     assert_eq!(beside_worker(files, values).edit(&[CONFIG_FILE, "prod.yaml"]).unverified(), None);
+}
+
+#[rstest]
+#[ignore = "needs helm"]
+fn an_edit_on_the_branch_does_not_make_a_sibling_a_reader(#[values(true, false)] has_remote: bool) {
+    let ours = "image: {repository: web}\nresources: {requests: {cpu: 100m}}\n";
+    let of_worker = ours.replace("web", "worker");
+    let mut tree = sharing("web.yaml", ours, &of_worker);
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, BEFORE, "worker.yaml", &of_worker);
+    if has_remote {
+        publish(&mut tree);
+    }
+
+    commit(&mut tree, AFTER, "worker.yaml", &of_worker.replace("100m", "50m"));
+    assert_eq!(tree.place().unwrap().unverified(), None);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_sibling_with_an_edited_file_of_its_own_still_reads_the_common_one() {
+    let own = "queue: mail\n";
+    let mut tree = sharing("prod.yaml", SHARED, &format!("{SHARED}{own}"));
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, BEFORE, "worker.yaml", own);
+    publish(&mut tree);
+
+    commit(&mut tree, AFTER, "worker.yaml", "queue: post\n");
+    assert!(tree.refusal().contains("Helm release shop/worker"), "{}", tree.refusal());
+}
+
+#[rstest]
+#[case::another_namespace("mail", false)]
+#[case::our_namespace("shop", true)]
+#[ignore = "needs helm"]
+fn a_foreign_chart_with_the_same_replica_count_is_certain_only_beside_us(
+    #[case] namespace: &str,
+    #[case] is_refused: bool,
+) {
+    let mut tree = sharing("prod.yaml", "replicaCount: 2\n", "replicaCount: 2\nqueue: mail\n");
+    let worker = &mut tree.live.other_releases[0];
+    worker.release["chart"]["metadata"]["name"] = json!("remote");
+    namespace.clone_into(&mut worker.values.namespace);
+
+    let placement = tree.place();
+    assert_eq!(placement.is_err(), is_refused);
+    assert!(is_refused || placement.unwrap().unverified().is_some());
 }
 
 #[rstest]
