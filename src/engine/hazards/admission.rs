@@ -1,10 +1,10 @@
-//! Asks admission about a template with lowered values, and finds those that it rejects.
+//! Asks admission about the template in which a write lowers values, and finds those that it rejects.
 
 use tokio::time::timeout;
 
 use super::{NO_ANSWER, READ_TIMEOUT};
 use crate::cluster::KubeCluster;
-use crate::core::model::resources::{ContainerResources, Setting};
+use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::hazards::{Objection, Write};
 use crate::core::preflight::next_pod::{AdmissionObjection, NextPod, TemplateChange};
@@ -22,9 +22,10 @@ pub(super) async fn objections(
     workload: &WorkloadView,
     write: &Write,
 ) -> Result<Vec<Objection>, String> {
-    let mut values = write.lowered.clone();
+    let mut values = write.lowered_in_template();
     values.retain(|name, _| workload.template.contains_key(name) && workload.reference.kind.is_resizable());
-    let asker = Asker { cluster, workload, higher: write.values.settings().chain(write.replaced.settings()).collect() };
+    let replaced = restrict_to_keys(&write.replaced, &values);
+    let asker = Asker { cluster, workload, higher: write.for_template.settings().chain(replaced.settings()).collect() };
 
     let answer = timeout(READ_TIMEOUT, asker.ask(&values)).await.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()));
     let answer = answer.map_err(|reason| format!("admission of new pods is not checked: {reason}"))?;

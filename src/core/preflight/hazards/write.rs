@@ -14,6 +14,8 @@ pub struct Write {
     pub lowered: ContainerResources,
     /// Those that go down on a running pod.
     pub lowered_in_place: ContainerResources,
+    /// Those that go to the template or to git, whether or not they go down there.
+    pub for_template: ContainerResources,
     /// The highest amounts that the lowered values replace.
     pub replaced: ContainerResources,
     /// A value goes up on the pods or, if none goes down there, anywhere else.
@@ -35,7 +37,8 @@ impl Write {
         let replaced = restrict_to_keys(&ContainerResources::highest(on_pods.iter().chain(others)), &lowered);
         let raises_others = lowered_in_place.is_empty() && !raised(values, others).is_empty();
         let has_increase = raises_others || !raised(values, &on_pods).is_empty();
-        Self { values: values.clone(), lowered, lowered_in_place, replaced, has_increase }
+        let for_template = if others.is_empty() { ContainerResources::new() } else { values.clone() };
+        Self { values: values.clone(), lowered, lowered_in_place, for_template, replaced, has_increase }
     }
 
     /// The steps of a recorded run, including those that are done.
@@ -45,7 +48,12 @@ impl Write {
                 || run.pods.get(&pod.uid).is_some_and(|pod| pod.disposition == PodDisposition::Foreign)
         };
         let resized = replicas.iter().copied().filter(|pod| !is_left_alone(pod));
-        Self::new(&run.started.target, resized, &run.distinct_baselines())
+        let write = Self::new(&run.started.target, resized, &run.distinct_baselines());
+        Self { for_template: ContainerResources::new(), ..write }
+    }
+
+    pub(crate) fn lowered_in_template(&self) -> ContainerResources {
+        self.for_template.settings().filter(|value| self.lowered.amount(&value.slot).is_some()).collect()
     }
 
     pub(crate) fn lowered_memory_limits(&self) -> ContainerResources {

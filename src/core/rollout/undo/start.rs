@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::{Rollback, Undo};
 use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::command;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Append, Record, Run, RunTask};
@@ -42,7 +43,9 @@ impl Undo {
         }
 
         let selected = match (scope, self.rollback, &self.change) {
-            (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, None, record, workload, now)?,
+            (RollbackScope::Name, Rollback::NewRun, Some(change)) => {
+                start_run(change, None, record, workload, pods, now)?
+            }
             (RollbackScope::Name | RollbackScope::File, ..) if self.is_overtaken => {
                 let restore = self.decreases().into_iter().find_map(|decrease| decrease.restore);
                 let undo =
@@ -105,17 +108,14 @@ pub(super) fn start_run(
     to_run: Option<u32>,
     record: &Record,
     workload: &WorkloadView,
+    pods: &[PodView],
     now: Timestamp,
 ) -> Result<SelectedRollback, ControlError> {
     let replaced = ReplacedEdits { edits: change.new_values(), before: change.old_values() };
-    let mut before = replaced.before.clone();
-    for (name, old) in &mut before {
-        *old = workload.template.get(name).copied().unwrap_or_default().with_implied_requests().overlaid(old);
-    }
-
-    let is_valid = before.values().all(|values| values.without_zero_limits().request_above_limit().is_none());
-    let values = Recommendation::new(workload.reference.clone(), replaced.edits.clone()).ok().filter(|_| is_valid);
-    let values = values.ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
+    let before = complete_values(&replaced.before, workload, pods);
+    let values = Recommendation::new(workload.reference.clone(), replaced.edits.clone()).ok();
+    let (before, values) =
+        before.zip(values).ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
 
     let task = RunTask::Undo { of_run: change.by.run(), before, to_run };
     // Records and JSON have this text.
@@ -131,4 +131,22 @@ pub(super) fn start_run(
     let append = Append::new(now, String::new(), intent.first_entries(record, "")?);
     let run = record.clone().append(append).ok().and_then(|record| record.run).ok_or(ControlError::NoRun)?;
     Ok(SelectedRollback { run, intent })
+}
+
+/// The `old` values beside the others of the template, or else beside those of the pods, which may have an unadopted run.
+/// `None` if a request would be above its limit.
+fn complete_values(old: &ContainerResources, workload: &WorkloadView, pods: &[PodView]) -> Option<ContainerResources> {
+    let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
+    let on_pods = replicas.map(|pod| overlaid(&pod.desired_of(old.keys()), old));
+    overlaid(&workload.template, old).or_else(|| on_pods.collect::<Option<Vec<_>>>()?.into_iter().min())
+}
+
+fn overlaid(current: &ContainerResources, old: &ContainerResources) -> Option<ContainerResources> {
+    let mut values = old.clone();
+    for (name, old) in &mut values {
+        *old = current.get(name).copied().unwrap_or_default().with_implied_requests().overlaid(old);
+    }
+
+    let is_valid = values.values().all(|values| values.without_zero_limits().request_above_limit().is_none());
+    is_valid.then_some(values)
 }

@@ -53,7 +53,7 @@ impl ReturnToRun<'_> {
             return Err(ControlError::Blocked(Box::new(Obstacle::Irreversible { by, added })));
         }
 
-        let SelectedRollback { run, intent } = start_run(&change, Some(number), record, workload, now)?;
+        let SelectedRollback { run, intent } = start_run(&change, Some(number), record, workload, pods, now)?;
         Ok(SelectedRollback { run: with_current_pods(&run, workload, pods), intent: intent.leaving(added) })
     }
 

@@ -32,11 +32,9 @@ pub(crate) fn rollback_write(run: &Run, workload: &WorkloadView, replicas: &[&Po
     }
     write.lowered_in_place = write.lowered.clone();
 
-    add(
-        &mut write,
-        run,
-        &Restore { old: in_template(run, &changed, workload, replicas), current: workload.template.clone() },
-    );
+    let old = in_template(run, &changed, workload, replicas);
+    write.for_template = old.settings().filter(|value| !run.started.keeps(&value.slot)).collect();
+    add(&mut write, run, &Restore { old, current: workload.template.clone() });
     write.lowered_in_place = restrict_to_keys(&write.lowered, &write.lowered_in_place);
     write.values = write.values.settings().chain(write.lowered.settings()).collect();
     write
