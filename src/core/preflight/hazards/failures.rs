@@ -6,7 +6,7 @@ use crate::core::analysis::evaluators::{
 };
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ResourceKey, Setting};
-use crate::core::record::journal::Denial;
+use crate::core::record::journal::{Denial, RunSummary};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::stored_text::causes::was_oom_killed;
 
@@ -45,7 +45,7 @@ pub(super) fn is_kill(evidence: &Evidence, value: &Setting) -> bool {
 /// Whether the failure points at the value. `None` if it says nothing about this write, because it points at another
 /// value. One that has failed together with others may pass without them.
 fn verdict(denial: &Denial, value: &Setting, write: &Write, facts: &Facts<'_>) -> Option<bool> {
-    if !denial.target.has(value) || has_passed_since(denial, value, facts) {
+    if !covers(denial, value, facts) || has_passed_since(denial, value, facts) {
         return None;
     }
 
@@ -61,6 +61,29 @@ fn verdict(denial: &Denial, value: &Setting, write: &Write, facts: &Facts<'_>) -
         Blame::None => false,
     };
     (is_blamed || returns_whole || matches!(blame, Blame::All)).then_some(is_blamed)
+}
+
+/// A file may also list values that its run did not change. If it changed none, the run has put all of them to the test.
+fn covers(denial: &Denial, value: &Setting, facts: &Facts<'_>) -> bool {
+    if !denial.target.has(value) {
+        return false;
+    }
+    let Some(run) = facts.runs.iter().find(|run| run.started.run == denial.run) else { return true };
+
+    let is_new = |value: &Setting| is_new_in(run, value, &denial.cause);
+    is_new(value) || !denial.target.settings().any(|other| is_new(&other))
+}
+
+/// Whether the workload had not proven itself with this value before the run.
+fn is_new_in(run: &RunSummary, value: &Setting, cause: &Cause) -> bool {
+    let started = &run.started;
+    let is_changed = run.values_before().any(|before| !before.gives(value));
+    // A pod that is resized in place does not show whether a new one can start.
+    let is_new_at_startup = matches!(cause, Cause::StartupFailed(_)) && !started.template.gives(value);
+
+    let of_unfinished_runs = started.reference.iter().flat_map(|reference| &reference.unvalidated);
+    let is_unvalidated = of_unfinished_runs.chain([&started.resized_by_hand]).any(|values| values.has(value));
+    is_changed || is_new_at_startup || is_unvalidated
 }
 
 /// Whether the workload has the value after the write.
