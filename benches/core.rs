@@ -83,6 +83,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             unresizable: None,
             pod_level: Resources::default(),
             ready_since: Some(Timestamp::UNIX_EPOCH),
+            unready_since: None,
             is_node_unready: false,
             unschedulable: None,
             eviction: None,

@@ -188,6 +188,7 @@ pub(crate) fn pod(list: &[(&str, &str)]) -> PodView {
         unresizable: None,
         pod_level: Resources::default(),
         ready_since: Some(jiff::Timestamp::UNIX_EPOCH),
+        unready_since: None,
         is_node_unready: false,
         unschedulable: None,
         resize_pending: None,

@@ -196,6 +196,8 @@ impl EventScript {
             check_time: None,
             other_decreases: Vec::new(),
             still_unwell: Vec::new(),
+            unready_before_rollback: Vec::new(),
+            is_overtaken: false,
             template_restored: false,
             restored_persistence: ContainerResources::new(),
             final_check: None,

@@ -35,6 +35,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
     let status = pod.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let true_condition = |kind: &str| conditions.iter().find(|c| &*c.kind == kind && &*c.status == "True");
+    let unready = conditions.iter().find(|c| &*c.kind == "Ready" && &*c.status != "True");
     let hash = meta.labels.as_ref().and_then(|labels| HASH_LABELS.iter().find_map(|name| labels.get(*name)));
     let owner = meta.owner_references.as_deref().unwrap_or_default().iter().find(|o| o.controller == Some(true));
     Some(PodView {
@@ -57,6 +58,7 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
         // Without a transition time, the pod counts as always having been ready.
         ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
+        unready_since: unready.and_then(|condition| condition.last_transition_time),
         is_node_unready: true_condition("ContainersReady").is_some() && conditions.iter().any(is_marked_unready),
         unschedulable: conditions.iter().find_map(scheduling_failure).map(|message| interner.intern(message)),
         resize_pending: true_condition("PodResizePending").map(resize_condition),

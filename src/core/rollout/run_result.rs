@@ -95,6 +95,12 @@ pub struct RunResult {
     /// The pods that were unwell before the raise, and still are.
     #[serde(skip)]
     pub still_unwell: Vec<NamedPod>,
+    /// The pods that were not ready when a rollback began to lower their values, and still are not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unready_before_rollback: Vec<NamedPod>,
+    /// Someone has raised a value in the template since the run was confirmed, so `resume` would refuse.
+    #[serde(skip)]
+    pub is_overtaken: bool,
     /// The commands of the next step, its alternative, and the follow-up check.
     pub next: Vec<Suggestion>,
 }

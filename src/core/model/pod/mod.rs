@@ -89,6 +89,8 @@ pub struct PodView {
     pub pod_level: Resources,
     /// The transition time of the `Ready` condition, if it is true.
     pub ready_since: Option<Timestamp>,
+    /// The same, if it is false.
+    pub unready_since: Option<Timestamp>,
     /// The control plane has marked the pod unready, because its node does not respond. Its status is then out of date.
     pub is_node_unready: bool,
     /// The scheduler's message, if it has found no node.

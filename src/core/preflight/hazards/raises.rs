@@ -56,7 +56,7 @@ pub(crate) fn confirm(
 
 /// A raise that stops a run also stops the one that supersedes it, because CI may retry with slightly different values.
 fn withhold_raises(confirmed: &mut ContainerResources, superseded: &Run, template: &ContainerResources) {
-    if superseded.is_rolling_back() || !superseded.started.task.is_rollout() || superseded.first_ended.is_some() {
+    if !is_in_first_pass(superseded) {
         return;
     }
 
@@ -68,6 +68,18 @@ fn withhold_raises(confirmed: &mut ContainerResources, superseded: &Run, templat
             values.set(value.slot.key, before);
         }
     }
+}
+
+/// Whether the run would stop again, because the template has a raise that may be a hotfix.
+pub(crate) fn is_raised_since_confirmation(run: &Run, workload: &WorkloadView) -> bool {
+    let seen = Seen::at_confirmation(run);
+    let mut values = run.started.target.settings();
+    is_in_first_pass(run) && values.any(|value| in_template(&value, &seen, &workload.template).is_some())
+}
+
+/// `adopt` and `rollback` have a confirmation of their own.
+fn is_in_first_pass(run: &Run) -> bool {
+    run.started.task.is_rollout() && run.first_ended.is_none() && !run.is_rolling_back()
 }
 
 impl Seen {

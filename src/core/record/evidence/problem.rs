@@ -8,7 +8,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 
-const MAX_LISTED_PODS: usize = 3;
+pub(crate) const MAX_LISTED_PODS: usize = 3;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "problem", rename_all_fields = "camelCase")]

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::FinalCheck;
+use crate::core::base::name_list::name_list;
 use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
 use crate::core::record::evidence::CheckResult;
 use crate::core::record::evidence::oom::describe_kills;
-use crate::core::record::evidence::problem::{NamedPod, Problem};
+use crate::core::record::evidence::problem::{MAX_LISTED_PODS, NamedPod, Problem};
 use crate::core::record::journal::OomKill;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::outcome::{Goal, Outcome};
@@ -120,6 +121,10 @@ impl RunResult {
         let mut notes = describe_kills(self.oom_kills.iter().filter(|kill| !is_known(kill)));
         if self.oom_kills.iter().any(|kill| kill.may_keep_pod_limit) {
             notes.push(POD_LIMIT_ADVICE.to_owned());
+        }
+        if !self.unready_before_rollback.is_empty() {
+            let names = name_list(self.unready_before_rollback.iter().map(|pod| &pod.name), MAX_LISTED_PODS);
+            notes.push(format!("not ready, as before the rollback: {names}"));
         }
         notes.extend(self.notes_of_final_check());
         notes.extend(self.remaining_edit.clone());

@@ -134,15 +134,15 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
 
 /// The wait of a requested rollback that has lowered a value.
 fn lowered_pods_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
-    let since = rollout.restored_at?;
+    let since = rollout.restored_at.filter(|_| rollout.watched_pods().next().is_some())?;
     let policy = &rollout.run.started.policy;
     let unready = rollout.unready_after_rollback(observation);
     if let Some(first) = unready.first() {
         let reason = WaitReason::Readiness { pods: unready.len(), pod: first.name.clone() };
-        return Some(observation.waiting_on(reason, since, Some(since + policy.resize_timeout)));
+        return Some(observation.waiting_on(reason, since, Some(since + rollout.watch_time())));
     }
 
-    let pods = rollout.pods.values().filter(|pod| pod.progress == PodProgress::Restored).count();
+    let pods = rollout.watched_pods().count();
     let reason = WaitReason::StayingReady { pods, min_ready: policy.min_ready };
     Some(observation.waiting_on(reason, since, Some(since + policy.min_ready)))
 }

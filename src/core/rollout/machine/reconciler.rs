@@ -82,6 +82,8 @@ pub struct Rollout {
     pub(super) guard: Option<Guard>,
     /// Since when a requested rollback has had nothing left to restore.
     pub(super) restored_at: Option<ConnectedInstant>,
+    /// The pods that were not ready when a requested rollback began.
+    pub(super) unready_before_rollback: Option<BTreeSet<PodUid>>,
 }
 
 /// The lifecycle of this process within the run.
@@ -227,6 +229,7 @@ impl Rollout {
             has_examined_baselines: false,
             guard: None,
             restored_at: None,
+            unready_before_rollback: None,
         }
     }
 

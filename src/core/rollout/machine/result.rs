@@ -13,6 +13,7 @@ use crate::core::model::resources::{
     ContainerResources, Setting, contains_values, restrict_to_keys, template_differences,
 };
 use crate::core::preflight::eligibility;
+use crate::core::preflight::hazards::is_raised_since_confirmation;
 use crate::core::preflight::startup;
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::problem::Problem;
@@ -85,6 +86,8 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         check_time: None,
         other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
+        unready_before_rollback: rollout.unready_all_along(observation),
+        is_overtaken: observation.workload.view().is_some_and(|view| is_raised_since_confirmation(&rollout.run, view)),
         next: Vec::new(),
         new_pod_values,
         old_values,

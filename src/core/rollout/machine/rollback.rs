@@ -7,9 +7,10 @@ use super::health::raise;
 use super::persist;
 use super::pods::evictions;
 use super::pods::selection;
-use super::pods::state::PodProgress;
+use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, Rollout};
+use crate::core::model::pod::{PodUid, PodView};
 use crate::core::preflight::hazards::was_killed_since;
 use crate::core::record::evidence::problem::NamedPod;
 use crate::core::record::journal::{Entry, Stage};
@@ -116,6 +117,7 @@ impl Rollout {
             return Progress::Continue;
         }
 
+        self.note_unready_pods(observation);
         let progress = self.guard(Checkpoint::Undo, observation, out);
         // The increases of newer pods need not wait either. With an adoption, the template comes first.
         if progress == Progress::Waiting && self.run.adoption.is_none() {
@@ -124,26 +126,45 @@ impl Rollout {
         progress
     }
 
-    /// Gives the pods time to show whether they can run with the values that a requested rollback has lowered. One that the
-    /// rollback restarts or rescues may need longer to become ready.
+    /// Notes the pods whose trouble is older than a requested rollback. Only the process that began it has seen them.
+    fn note_unready_pods(&mut self, observation: &Observation<'_>) {
+        let Stage::RollingBack { since, .. } = self.run.stage else { return };
+        let is_resumed = self.run.resumed > Some(since);
+
+        self.unready_before_rollback.get_or_insert_with(|| {
+            let unready = observation.pods.values().filter(|pod| !pod.is_ready());
+            let older = unready.filter(|pod| !is_resumed || pod.unready_since <= Some(since));
+            older.map(|pod| pod.uid.clone()).collect()
+        });
+    }
+
+    fn restored_pods(&self, were_ready: bool) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+        let unready = self.unready_before_rollback.as_ref();
+        let restored = self.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Restored);
+        restored.filter(move |(uid, _)| unready.is_none_or(|unready| !unready.contains(uid)) == were_ready)
+    }
+
+    /// The restored pods that were ready when the rollback began.
+    pub(super) fn watched_pods(&self) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+        self.restored_pods(true)
+    }
+
+    /// Gives the pods time to show whether they can run with the values that a requested rollback has lowered.
     fn awaits_lowered_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let Some(write) = self.guard.as_ref().and_then(|guard| guard.undo.as_ref()) else { return false };
-        let was_lowered = self.was_lowered_by_earlier_process();
-        if write.lowered_in_place.is_empty() && !was_lowered {
+        if write.lowered_in_place.is_empty() && !self.was_lowered_by_earlier_process() {
             return false;
         }
 
-        let may_recover = write.has_increase || was_lowered;
-        let mut restored = self.pods.values().filter(|pod| pod.progress == PodProgress::Restored).peekable();
-        if restored.peek().is_none() {
-            return false;
-        }
-
-        let is_starting = restored.any(|pod| !pod.observed.ready && (pod.needs_restart || may_recover));
-        let policy = &self.run.started.policy;
         let since = *self.restored_at.get_or_insert(observation.connected_now);
-        let wait = if is_starting { policy.min_ready.max(policy.resize_timeout) } else { policy.min_ready };
-        !out.deadlines.has_elapsed(since, wait)
+        self.watched_pods().next().is_some() && !out.deadlines.has_elapsed(since, self.watch_time())
+    }
+
+    /// A pod that the rollback restarts may need longer to become ready.
+    pub(super) fn watch_time(&self) -> Duration {
+        let policy = &self.run.started.policy;
+        let is_starting = self.watched_pods().any(|(_, pod)| pod.needs_restart && !pod.observed.ready);
+        if is_starting { policy.min_ready.max(policy.resize_timeout) } else { policy.min_ready }
     }
 
     /// The pods no longer show what an interrupted rollback has lowered.
@@ -152,18 +173,20 @@ impl Rollout {
         is_resumed && lowered_by_rollback(&self.run).settings().any(|value| !self.run.started.keeps(&value.slot))
     }
 
-    /// The restored pods that are not ready with the lower values, or were OOM-killed with them, by name.
+    /// The watched pods that are not ready with the lower values, or were OOM-killed with them, by name.
     pub(super) fn unready_after_rollback(&self, observation: &Observation<'_>) -> Vec<NamedPod> {
         let Some(restored_at) = self.restored_at.map(|at| observation.wall_time(at)) else { return Vec::new() };
         // Status has its times in whole seconds.
         let since = restored_at.checked_sub(Duration::from_secs(1)).ok();
 
-        let restored = self.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Restored);
-        let pods = restored.filter_map(|(uid, _)| observation.pods.get(uid));
-        let unready = pods.filter(|pod| !pod.is_node_unready && (!pod.is_ready() || was_killed_since(pod, since)));
-        let mut named = unready.map(NamedPod::of).collect::<Vec<_>>();
-        named.sort_by(|a, b| a.name.cmp(&b.name));
-        named
+        let pods = self.watched_pods().filter_map(|(uid, _)| observation.pods.get(uid));
+        by_name(pods.filter(|pod| !pod.is_node_unready && (!pod.is_ready() || was_killed_since(pod, since))))
+    }
+
+    /// The pods that a rollback with lower values has not watched, and that are still not ready.
+    pub(super) fn unready_all_along(&self, observation: &Observation<'_>) -> Vec<NamedPod> {
+        let pods = self.restored_pods(false).filter_map(|(uid, _)| observation.pods.get(uid));
+        by_name(pods.filter(|pod| self.restored_at.is_some() && !pod.is_ready()))
     }
 
     /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
@@ -200,4 +223,10 @@ impl Rollout {
         }
         timed_out
     }
+}
+
+fn by_name<'a>(pods: impl Iterator<Item = &'a PodView>) -> Vec<NamedPod> {
+    let mut named = pods.map(NamedPod::of).collect::<Vec<_>>();
+    named.sort_by(|a, b| a.name.cmp(&b.name));
+    named
 }

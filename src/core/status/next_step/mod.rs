@@ -25,6 +25,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Run;
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::StopReason;
+use crate::core::rollout::run_result::RunResult;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum NextStep {
@@ -123,11 +124,20 @@ impl Next {
     }
 
     /// For a process that may have been unable to record why it has stopped.
-    pub(crate) fn after_stop(workload: &WorkloadRef, reason: &StopReason, is_rolling_back: bool) -> Self {
+    pub(crate) fn after_stop(result: &RunResult, reason: &StopReason) -> Self {
+        let workload = &result.workload;
         if matches!(reason, StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. }) {
             return NextStep::Watch(command("status -w", workload)).into();
         }
-        Self::of_stopped(workload, is_rolling_back, matches!(reason, StopReason::Inconclusive { .. }))
+        if result.is_overtaken {
+            return Self::of_overtaken(workload);
+        }
+        Self::of_stopped(workload, result.is_rolling_back, matches!(reason, StopReason::Inconclusive { .. }))
+    }
+
+    /// A run that would take a hotfix off the pods is not offered for `resume`.
+    fn of_overtaken(workload: &WorkloadRef) -> Self {
+        NextStep::Finish(command("abort", workload)).into()
     }
 
     fn of_stopped(workload: &WorkloadRef, is_rolling_back: bool, is_inconclusive: bool) -> Self {

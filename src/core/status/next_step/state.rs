@@ -10,6 +10,7 @@ use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::suggestion::keeping::suggestion;
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::hazards::is_raised_since_confirmation;
 use crate::core::record::evidence::recheck::objecting;
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::lease::LeaseHolder;
@@ -96,7 +97,12 @@ impl<'a> CurrentState<'a> {
     fn step_for_values(&self, facts: &RemedyFacts) -> Next {
         let Observed { workload, record, holder, .. } = self.observed;
         let Some(run) = &record.run else { return self.validation().unwrap_or_default() };
-        let Some(outcome) = run.outcome() else { return Next::of_record(&workload.reference, run, holder) };
+        let Some(outcome) = run.outcome() else {
+            if !holder.may_be_alive() && is_raised_since_confirmation(run, workload) {
+                return Next::of_overtaken(&workload.reference);
+            }
+            return Next::of_record(&workload.reference, run, holder);
+        };
 
         if self.is_undoing() {
             return self.rest_of_undo(run);

@@ -131,7 +131,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
         if let Conclusion::Stopped(reason) = &result.conclusion {
-            result.next = Next::after_stop(&result.workload, reason, result.is_rolling_back).commands();
+            result.next = Next::after_stop(&result, reason).commands();
         } else {
             delete_orphaned_requests();
             Box::pin(self.check_result(&mut result, &request.intent, &journal, was_held, report)).await;
