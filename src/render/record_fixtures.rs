@@ -170,6 +170,7 @@ impl RecordBuilder {
             restarts: BTreeMap::new(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         });
         let pods = selected.collect::<Vec<_>>();

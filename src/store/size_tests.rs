@@ -112,6 +112,7 @@ impl SizedRecord {
                     restarts,
                     is_late: false,
                     was_unwell: false,
+                    crash_looping: [].into(),
                     effect: ResizeEffect::MayHarm,
                 }
             };

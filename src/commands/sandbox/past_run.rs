@@ -48,6 +48,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
         restarts: [].into(),
         is_late: false,
         was_unwell: false,
+        crash_looping: [].into(),
         effect: ResizeEffect::MayHarm,
     });
     let mut entries = vec![

@@ -50,14 +50,18 @@ impl Rescue {
                     .and_then(LastKill::at_current_limit)
                     .is_some_and(|at| elapsed(at, now) <= RECENT)
         };
+        let follows_kill = replicas.iter().any(|pod| containers.iter().any(|name| was_killed(pod, name)));
         let pace = if spec.has_explicit_pace {
             Pace::Explicit
-        } else if replicas.iter().any(|pod| containers.iter().any(|name| was_killed(pod, name))) {
+        } else if follows_kill {
             Pace::Urgent
         } else {
             Pace::Default
         };
-        Some(Self { containers, pace, since: now, kills: BTreeMap::new() })
+
+        let raises_cpu_limit = raises.settings().any(|raise| raise.slot.key == ResourceKey::LimitsCpu);
+        let may_cause_kills = raises_cpu_limit && !follows_kill;
+        Some(Self { containers, pace, since: now, may_cause_kills, kills: BTreeMap::new() })
     }
 }
 

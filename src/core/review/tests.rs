@@ -65,6 +65,7 @@ pub(crate) fn record(runs: &[&str]) -> Record {
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         };
         entries.push(Entry::RunStarted(Box::new(started)));

@@ -293,6 +293,7 @@ mod tests {
             restarts: BTreeMap::new(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];

@@ -201,8 +201,9 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     if !result.still_unwell.is_empty() {
         let pods = text::plural(result.still_unwell.len(), "pod");
         return warning(format!(
-            "the increase has not helped {pods}; the pods keep {}",
-            values_in_prose(&result.target)
+            "the increase has not helped {pods}; the pods keep {}{}",
+            values_in_prose(&result.target),
+            except_suffix(result, EXCLUDED)
         ));
     }
     match &result.conclusion {

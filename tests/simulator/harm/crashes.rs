@@ -9,6 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::Cluster;
 use crate::command_line::{items, text};
 use crate::environment::NAMESPACE;
+use crate::shop::Shop;
+use crate::world::World;
 
 const LIFE: Duration = Duration::from_secs(25);
 
@@ -118,4 +120,59 @@ async fn a_retry_does_not_succeed_while_the_crashes_go_on() {
             sleep(Duration::from_secs(1)).await;
         }
     }
+}
+
+const CPU_LIMITED: &str = "requests.cpu=300m,requests.memory=64Mi,limits.cpu=500m,limits.memory=256Mi";
+
+/// The first of four pods in the order of a run has exited twice, and has just started again.
+async fn with_a_suspect_canary() -> Shop {
+    let shop = World::new().deployment("web", 4, CPU_LIMITED).start().await;
+    let plan = shop.document("plan deployment/web --set limits.cpu=2").await;
+    for _ in 0..2 {
+        shop.sandbox.crash(NAMESPACE, text(&plan["pods"][0]["name"]));
+        sleep(LIFE).await;
+    }
+    shop
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ready_pod_that_stays_down_gets_no_substitute() {
+    let shop = with_a_suspect_canary().await;
+    shop.sandbox.behave(NAMESPACE, "web", |pod| pod.crash_after_resize = Some(Duration::from_secs(3)));
+
+    let rollout = "rollout deployment/web --set limits.cpu=2 --yes";
+    let mut screens = vec![shop.screen(&format!("{rollout} --persist=adopt --progress=plain"), 8).await];
+    assert_eq!(shop.pod_values("web").iter().filter(|values| *values == CPU_LIMITED).count(), 3);
+    screens.push(shop.screen("status deployment/web", 0).await);
+    screens.push(shop.screen("adopt deployment/web --yes", 7).await);
+
+    // The user can still try a healthy pod.
+    shop.sandbox.behave_normally();
+    screens.push(shop.any_screen(rollout).await.1);
+    assert_eq!(shop.pod_values("web"), [CPU_LIMITED.replace("500m", "2").as_str(); 4]);
+    insta::assert_snapshot!(screens.join("\n"));
+}
+
+#[rstest]
+#[case::only_the_resized_pod(false, 1)]
+#[case::also_a_pod_at_the_old_limit(true, 4)]
+#[tokio::test(start_paused = true)]
+async fn oom_kills_beside_a_higher_cpu_limit_are_urgent_only_at_the_old_limit(
+    #[case] kills_other_pod: bool,
+    #[case] raised: usize,
+) {
+    let shop = World::new().deployment("web", 4, CPU_LIMITED).start().await;
+    let plan = shop.document("plan deployment/web --set limits.cpu=2").await;
+    let [first, second] = [0, 1].map(|index| text(&plan["pods"][index]["name"]));
+    let kills = async {
+        sleep(Duration::from_secs(8)).await;
+        shop.sandbox.oom_kill(NAMESPACE, first);
+        if kills_other_pod {
+            shop.sandbox.oom_kill(NAMESPACE, second);
+        }
+    };
+
+    let rollout = shop.kapr("rollout deployment/web --set limits.cpu=2,limits.memory=300Mi --yes");
+    tokio::join!(rollout, kills).0.exits_with(8);
+    assert_eq!(shop.pod_values("web").iter().filter(|values| *values != CPU_LIMITED).count(), raised);
 }

@@ -336,6 +336,7 @@ mod tests {
             restarts,
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         };
         let started = Entry::RunStarted(Box::new(testing::run_started()));

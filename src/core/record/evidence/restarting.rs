@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use super::problem::Problem;
 use super::recheck::UnhealthyPod;
 use crate::core::base::time::elapsed;
-use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
 use crate::core::record::journal::{Run, RunSummary};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::standing::lowered;
@@ -26,6 +26,9 @@ pub(crate) const RECENT: Duration = Duration::from_hours(24);
 
 /// Covers the kubelet's longest back-off, and a process that lives for some minutes.
 pub(crate) const JUST_NOW: Duration = Duration::from_mins(15);
+
+/// A process that has run for this long, and for twice as long as the last one, has ended a crash loop.
+pub(crate) const RECOVERED_AFTER: Duration = Duration::from_mins(4);
 
 /// The containers that have terminated `within` that time in any of the pods, other than through one of the earlier `runs`.
 pub(crate) fn restarting_containers<'a>(
@@ -37,6 +40,26 @@ pub(crate) fn restarting_containers<'a>(
     let containers = pods.flat_map(|pod| &pod.containers);
     let restarting = containers.filter(|(name, container)| is_restarting(runs, name, container, now, within));
     restarting.map(|(name, _)| (**name).into()).collect()
+}
+
+/// The containers of this pod that have exited repeatedly and recently, other than through one of the earlier `runs`.
+pub(crate) fn crash_looping_containers(runs: &[RunSummary], pod: &PodView, now: Timestamp) -> BTreeSet<Box<str>> {
+    let mut containers = restarting_containers(runs, std::iter::once(pod), now, JUST_NOW);
+    containers.retain(|name| pod.containers.get(name).is_some_and(|container| exits_repeatedly(container, now)));
+    containers
+}
+
+/// Status keeps only the last exit, but that process started soon after the exit before it.
+fn exits_repeatedly(container: &ContainerView, now: Timestamp) -> bool {
+    let Some(exit) = container.last_termination() else { return false };
+    let (Some(started_at), Some(finished_at)) = (exit.started_at, exit.finished_at) else { return false };
+
+    let life = elapsed(started_at, finished_at);
+    let has_recovered = matches!(
+        container.state,
+        ContainerState::Running { since: Some(since), .. } if elapsed(since, now) > RECOVERED_AFTER.max(life * 2)
+    );
+    container.restart_count >= 2 && life <= JUST_NOW && !has_recovered
 }
 
 /// Why a raise for a container that was already restarting has not helped, although its pods may be ready between two
@@ -119,5 +142,31 @@ mod tests {
         let now = Timestamp::constant(second + hours_ago * 3600, 0);
         let restarting = restarting_containers(&[RunSummary { outcome, ..run }], std::iter::once(&view), now, RECENT);
         assert_eq!(restarting.contains("app"), counts);
+    }
+
+    #[rstest]
+    #[case::every_half_minute(5, 25, 10, true)]
+    #[case::every_ten_minutes(2, 600, 500, true)]
+    #[case::once(1, 25, 10, false)]
+    #[case::after_an_hour_without_an_exit(5, 3600, 10, false)]
+    #[case::stable_for_ten_minutes(5, 25, 600, false)]
+    fn only_repeated_recent_exits_are_a_crash_loop(
+        #[case] restarts: u32,
+        #[case] life: i64,
+        #[case] seconds_ago: i64,
+        #[case] expected: bool,
+    ) {
+        let mut view = pod(&[("app", "requests.cpu=1")]);
+        let app = view.containers.get_mut("app").unwrap();
+        let [started_at, finished_at] = [0, life].map(|second| Some(Timestamp::constant(second, 0)));
+        app.previous_termination =
+            Some(ContainerTermination { reason: "Error".into(), exit_code: 1, started_at, finished_at });
+        app.restart_count = restarts;
+        if let ContainerState::Running { since, .. } = &mut app.state {
+            *since = finished_at;
+        }
+
+        let now = Timestamp::constant(life + seconds_ago, 0);
+        assert_eq!(crash_looping_containers(&[], &view, now).contains("app"), expected);
     }
 }

@@ -338,6 +338,9 @@ pub struct SelectedPod {
     pub is_late: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_unwell: bool,
+    /// Its containers that had exited repeatedly and recently.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub crash_looping: BTreeSet<Box<str>>,
     #[serde(default, skip_serializing_if = "ResizeEffect::may_harm")]
     pub effect: ResizeEffect,
 }

@@ -1,5 +1,6 @@
 //! The recorded state of the pods that a run has selected.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -27,6 +28,8 @@ pub struct RecordedPod {
     pub is_late: bool,
     /// It was not ready when a run that only raises values selected it.
     pub was_unwell: bool,
+    /// Its containers that had exited repeatedly and recently when it was selected.
+    pub crash_looping: BTreeSet<Box<str>>,
     pub effect: ResizeEffect,
 }
 

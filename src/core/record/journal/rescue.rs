@@ -25,6 +25,9 @@ pub struct Rescue {
     pub pace: Pace,
     /// When the preflight read the pods. The run records the kills from this time.
     pub since: Timestamp,
+    /// No container had been OOM-killed, and the run raises a CPU limit too, which can make a program need more memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_cause_kills: bool,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kills: BTreeMap<PodUid, Vec<OomKill>>,
 }
@@ -124,6 +127,12 @@ impl RunStarted {
     /// Whether any pod was OOM-killed at the raised limit.
     pub(crate) fn is_outgrown(&self) -> bool {
         self.oom_kills().any(|kill| kill.is_at_new_limit)
+    }
+
+    /// Whether the run's own values may explain all its OOM kills.
+    pub(crate) fn may_have_caused_kills(&self) -> bool {
+        let may_cause_kills = self.rescue.as_ref().is_some_and(|rescue| rescue.may_cause_kills);
+        may_cause_kills && self.is_outgrown() && self.oom_kills().all(|kill| kill.is_at_new_limit)
     }
 
     pub(crate) fn is_outgrown_by(&self, pod: &PodUid, container: &str) -> bool {

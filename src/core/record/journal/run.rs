@@ -480,7 +480,7 @@ impl Run {
             })?;
             let disposition = PodDisposition::Selected { step };
             let is_late = is_after_steps || pod.is_late;
-            let SelectedPod { uid, name, restarts, was_unwell, effect, .. } = pod;
+            let SelectedPod { uid, name, restarts, was_unwell, crash_looping, effect, .. } = pod;
             let recorded = RecordedPod {
                 name,
                 baseline,
@@ -490,6 +490,7 @@ impl Run {
                 is_from_adoption,
                 is_late,
                 was_unwell,
+                crash_looping,
                 effect,
             };
             self.pods.insert(uid, recorded);

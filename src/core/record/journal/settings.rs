@@ -34,7 +34,8 @@
 //! | `replacedQueries` | 0.11.0 | the run has had only the queries of its policy |
 //! | `contestedNodes` | 0.11.0 | a resize that stays Deferred denies the values |
 //! | `hasDefaultPause`, and `effect` of a pod | 0.11.0 | every step pauses |
-//! | `crashLooping` | 0.11.0 | a pod that was ready fails a raise if a new process fails |
+//! | `crashLooping` of a run, and of a pod | 0.11.0, 0.12.0 | a pod that was ready fails a raise if a new process fails |
+//! | `mayCauseKills` | 0.12.0 | after an OOM kill at the new limit, all pods get the raise |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

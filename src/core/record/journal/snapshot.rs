@@ -1,6 +1,6 @@
 //! A lossless snapshot of a run, stored next to the entries when the run is superseded or its entries were lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -84,6 +84,8 @@ struct PodSnapshot {
     is_late: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_unwell: bool,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    crash_looping: BTreeSet<Box<str>>,
     #[serde(default, skip_serializing_if = "ResizeEffect::may_harm")]
     effect: ResizeEffect,
 }
@@ -102,6 +104,7 @@ impl RunSnapshot {
             is_from_adoption: recorded.is_from_adoption,
             is_late: recorded.is_late,
             was_unwell: recorded.was_unwell,
+            crash_looping: recorded.crash_looping.clone(),
             effect: recorded.effect,
         });
         let pods = pods.collect();
@@ -151,6 +154,7 @@ impl RunSnapshot {
                     is_from_adoption,
                     is_late,
                     was_unwell: pod.was_unwell,
+                    crash_looping: pod.crash_looping,
                     effect: pod.effect,
                 },
             );

@@ -55,6 +55,7 @@ fn record(runs: &[&str]) -> Record {
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         };
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };

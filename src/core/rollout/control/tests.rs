@@ -58,6 +58,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         restarts: BTreeMap::new(),
         is_late: false,
         was_unwell: false,
+        crash_looping: [].into(),
         effect: ResizeEffect::MayHarm,
     };
     let baselines = vec![containers(&[("app", "requests.cpu=10m")])];

@@ -210,6 +210,7 @@ pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodV
             is_from_adoption: false,
             is_late: true,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),

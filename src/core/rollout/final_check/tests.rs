@@ -202,8 +202,13 @@ fn a_raise_that_is_too_small_hides_no_kill_of_another_container(#[case] killed: 
     let now = Timestamp::UNIX_EPOCH;
     let mut runs = ended(RunOutcome::ValidatedWithoutPersistence).summaries(now);
     runs[0].started.template = containers(&[("app", "limits.memory=64Mi")]);
-    runs[0].started.rescue =
-        Some(Rescue { containers: ["app".into()].into(), pace: Pace::Default, since: now, kills: [].into() });
+    runs[0].started.rescue = Some(Rescue {
+        containers: ["app".into()].into(),
+        pace: Pace::Default,
+        since: now,
+        may_cause_kills: false,
+        kills: [].into(),
+    });
 
     let values = [("app", "limits.memory=80Mi"), ("log", "limits.memory=32Mi")];
     let mut pod = testing::pod(&values);

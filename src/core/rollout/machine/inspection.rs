@@ -64,6 +64,8 @@ pub(crate) fn inspect_run(
     let mut rollout = Rollout::new(workload, run, server_minor).with_history(record);
     let reconciler = PodReconciler {
         run: &rollout.run,
+        earlier_runs: &rollout.history.runs,
+        spares_healthy_pods: false,
         workload: observation.workload,
         now: observation.connected_now,
         wall_now: observation.now,
@@ -243,6 +245,7 @@ mod tests {
             is_from_adoption: false,
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
             name: "web-0".into(),
             baseline,

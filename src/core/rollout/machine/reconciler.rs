@@ -18,7 +18,6 @@ use super::pods::counts::PodCounts;
 use super::pods::evictions;
 use super::pods::patches::{self, PatchBlockers, PatchLimits};
 use super::pods::pod_reconciler::{self, PodReconciler};
-use super::pods::selection;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::pods::throttle::PatchThrottle;
 use super::result::result;
@@ -394,8 +393,11 @@ impl Rollout {
         if uids.is_empty() {
             return;
         }
+        let spares_healthy_pods = self.spares_healthy_pods();
         let reconciler = PodReconciler {
             run: &self.run,
+            earlier_runs: &self.history.runs,
+            spares_healthy_pods,
             workload: observation.workload,
             now: observation.connected_now,
             wall_now: observation.now,
@@ -424,6 +426,9 @@ impl Rollout {
             self.record(out, Entry::PodsExcluded { why: reason, pods });
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
+        if self.spares_healthy_pods() != spares_healthy_pods {
+            recorded_uids.extend(self.pods.keys().cloned());
+        }
         // A recorded exclusion or kill changes the state of its pod.
         self.reconcile_pods(recorded_uids, observation, out);
     }
@@ -472,8 +477,7 @@ impl Rollout {
             }
         }
         if !restarted.is_empty() {
-            let entry =
-                selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
+            let entry = self.selection_entry(step, self.counts.touched(), &restarted, observation);
             self.record(out, entry);
         }
     }

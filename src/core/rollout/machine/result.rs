@@ -380,6 +380,9 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
             Err(IneligibleReason::OlderTemplate | IneligibleReason::TemplateUnknown) => return None,
             Err(_) if view.is_node_unready => NODE_NOT_READY.to_owned(),
             Err(reason) => reason.to_string(),
+            Ok(_) if pod.observed.is_spared => {
+                "was not resized, because a pod has gone down with the values".to_owned()
+            }
             Ok(_) if started.task.is_stuck(uid) => "was not restored".to_owned(),
             Ok(_) if pod.progress == PodProgress::Eligible => "was created after the last step".to_owned(),
             Ok(_) => "the change could not be undone in place".to_owned(),

@@ -141,7 +141,9 @@ impl Rollout {
                 out,
                 Entry::AtTarget { step, pods, has_unwell_pods, generations: self.generations(observation) },
             );
-            out.events.push(Event::StepAtTarget { step, pods: pods.saturating_sub(self.counts.uncured) });
+            if !self.has_only_unwell_pods() {
+                out.events.push(Event::StepAtTarget { step, pods: pods.saturating_sub(self.counts.uncured) });
+            }
         }
         Progress::changed_if(is_at_target)
     }
@@ -174,7 +176,7 @@ impl Rollout {
         }
 
         let eligible = self.counts.eligible();
-        let entry = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
+        let entry = self.selection_entry(step, slots.desired, &uids, observation);
         self.record(out, entry);
         let share = selection::share(&self.run, step);
         let pods = uids.iter().filter_map(|uid| Some(observation.pods.get(uid)?.name.clone())).collect();
@@ -243,7 +245,14 @@ impl Rollout {
         self.clear_harm = ClearHarm::default();
         self.record(out, Entry::Passed { step });
         let share = selection::share(&self.run, step);
-        out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
+        if !self.has_only_unwell_pods() {
+            out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
+        }
+    }
+
+    /// The steps then go on for the sake of unwell pods, and show nothing about the values.
+    const fn has_only_unwell_pods(&self) -> bool {
+        self.counts.spared > 0 || (self.counts.uncured > 0 && self.counts.uncured == self.counts.selected)
     }
 
     /// Selects substitutes for pods that a step lost after reaching its target. Selecting a pod restarts the step.
@@ -346,7 +355,8 @@ impl Rollout {
 
         let has_helped_none =
             self.counts.uncured > 0 && !self.counts.has_healthy && !self.run.started.policy.allow_unhealthy;
-        match if has_helped_none { Persist::None } else { self.run.started.policy.persist } {
+        let is_unproven = has_helped_none || self.counts.spared > 0;
+        match if is_unproven { Persist::None } else { self.run.started.policy.persist } {
             Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, out),
             Persist::Adopt => {
                 let allow_unhealthy = self.run.started.policy.allow_unhealthy;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::{CurrentState, Next, NextStep};
 use crate::core::base::time::elapsed;
-use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
 use crate::core::model::suggestion::keeping::persist_subcommand;
 use crate::core::model::suggestion::{Suggestion, Verb};
 use crate::core::model::workload::operator_owner::controlling_operator;
@@ -32,14 +32,19 @@ impl CurrentState<'_> {
         Some(NextStep::Review(log).or(self.keeping_despite_crashes(run).or_else(|| self.rollback(run))))
     }
 
-    /// `None` if a branch or an operator decides how the values are kept.
+    /// `None` if a branch or an operator decides how the values are kept, or if the run has spared a healthy pod.
     fn keeping_despite_crashes(&self, run: &Run) -> Option<Suggestion> {
         let workload = self.observed.workload;
         let keep = self.command(persist_subcommand(&workload.reference, workload.managed_by));
         let is_own_choice = !run.started.is_from_git() && controlling_operator(workload).is_none();
         let is_due = self.standing.todo == Todo::Keep && matches!(keep.verb, Verb::Adopt | Verb::Commit);
-        (is_own_choice && is_due).then(|| keep.with_flags(" --allow-unhealthy"))
+        let has_spared = self.replicas().any(|pod| pod.is_ready() && is_spared(pod, run));
+        (is_own_choice && is_due && !has_spared).then(|| keep.with_flags(" --allow-unhealthy"))
     }
+}
+
+fn is_spared(pod: &PodView, run: &Run) -> bool {
+    pod.created_at <= Some(run.at) && !run.pods.contains_key(&pod.uid)
 }
 
 /// The log does not explain an OOM kill.

@@ -45,6 +45,7 @@ fn pods_selected(baselines: &[(&str, usize)]) -> Entry {
             restarts: BTreeMap::new(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         }
     });

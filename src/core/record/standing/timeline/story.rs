@@ -167,6 +167,7 @@ impl Story {
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         }];
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![self.on_pod.clone()], pods };

@@ -185,7 +185,7 @@ impl Rollout {
     /// Adds the pods to the run's last step.
     fn select_new_pods(&mut self, uids: &[PodUid], observation: &Observation<'_>, out: &mut PendingOutput) {
         if !uids.is_empty() {
-            let entry = selection::selection_entry(&self.run, self.run.last_step(), uids.len(), uids, observation.pods);
+            let entry = self.selection_entry(self.run.last_step(), uids.len(), uids, observation);
             self.record(out, entry);
             self.reconcile_pods(uids.iter().cloned().collect(), observation, out);
         }

@@ -4,6 +4,7 @@
 //!   restarted pod is still down after `--resize-timeout`, the ready pods that would restart are skipped.
 //! - A kill at the new limit ends the analysis, because it would explain any harm. That includes the kills of child
 //!   processes that `memory-headroom` counts.
+//! - If only resized pods are killed, and the run has raised their CPU limit too, no further healthy pod is resized.
 //! - Later waves of a fleet get such a raise too. Repeating it exits with code 8 again.
 
 use std::collections::BTreeSet;
@@ -126,7 +127,7 @@ impl Rollout {
         let uids = kills.iter().map(|kill| kill.uid.clone()).collect();
         let was_urgent = self.run.started.is_urgent();
         self.record(out, Entry::OomKilled { kills });
-        if self.run.started.is_urgent() && !was_urgent {
+        if self.run.started.is_urgent() && !was_urgent && !self.spares_healthy_pods() {
             out.info("all remaining pods are resized now, without a pause or an analysis".to_owned());
         }
         uids
@@ -173,7 +174,10 @@ impl Rollout {
 
     /// A kill at the new limit explains whatever harm the metrics would show.
     pub(crate) fn skips_analysis(&self) -> bool {
-        self.run.started.is_urgent() || self.run.started.is_outgrown() || self.has_no_healthy_pod()
+        self.run.started.is_urgent()
+            || self.run.started.is_outgrown()
+            || self.has_no_healthy_pod()
+            || self.counts.spared > 0
     }
 
     /// Rolls back, unless the analysis has failed for child processes that were OOM-killed at a raised limit.

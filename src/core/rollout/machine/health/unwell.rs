@@ -4,8 +4,9 @@
 //! - The run waits for such a pod until `--resize-timeout`, or until a process fails that started with the new values.
 //! - A container that keeps exiting is ready between its exits. Once no pod is waiting for its raise, the container must
 //!   therefore outlive its last process.
-//! - Such a pod is no canary: its step takes another one, and no analysis counts it. Without a healthy pod, nothing is
+//! - No analysis counts such a pod. If it was unready, its step takes another canary. Without a healthy pod, nothing is
 //!   persisted.
+//! - If it was ready and stays down, the raise may be the cause. Only the other unwell pods then still get the raise.
 //! - If all healthy pods had the values already, the exit code is 0, with a warning.
 //! - A container that begins to crash fails the run as usual. So does one that was not crash-looping in its own pod, as
 //!   soon as a process fails that started with the new values.
@@ -23,6 +24,7 @@ use crate::core::model::pod::pod_health::{Restarts, Unhealthy, restart_counts};
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::contains_values;
 use crate::core::record::evidence::problem::NamedPod;
+use crate::core::record::evidence::restarting::RECOVERED_AFTER;
 use crate::core::record::journal::{RecordedPod, Run, Stage, UnwellPods};
 use crate::core::record::standing::lowered;
 use crate::core::rollout::machine::pods::desired::expected_restarts;
@@ -54,8 +56,13 @@ pub(crate) fn was_failing(run: &Run, recorded: &RecordedPod) -> bool {
 }
 
 fn was_crash_looping(run: &Run, recorded: &RecordedPod, container: &str) -> bool {
-    let has_restarted_here = recorded.restarts.get(container).is_some_and(|count| *count > 0);
-    has_restarted_here && run.started.crash_looping.contains(container) && may_crash_again(run, recorded, container)
+    let began_before_run = run.started.crash_looping.contains(container);
+    began_before_run && recorded.crash_looping.contains(container) && may_crash_again(run, recorded, container)
+}
+
+/// Whether the pod was ready before the run gave it other values.
+pub(crate) fn was_ready_at_old_values(run: &Run, recorded: &RecordedPod) -> bool {
+    !recorded.was_unwell && !contains_values(&recorded.baseline, &run.started.target)
 }
 
 /// Whether the container's exits since the resize say nothing against the values.
@@ -129,12 +136,18 @@ fn short_life(container: &ContainerView, now: Timestamp) -> Option<Duration> {
     let life = elapsed(exit.started_at?, exit.finished_at?);
     let has_recovered = matches!(
         container.state,
-        ContainerState::Running { since: Some(since), .. } if elapsed(since, now) > MAX_AWAITED_LIFE * 2
+        ContainerState::Running { since: Some(since), .. } if elapsed(since, now) > RECOVERED_AFTER
     );
     (life < MAX_AWAITED_LIFE && !has_recovered).then_some(life)
 }
 
 impl Rollout {
+    /// Whether the raise may have taken a pod down, so that no further healthy pod may get it.
+    pub(crate) fn spares_healthy_pods(&self) -> bool {
+        let is_suspect = self.counts.down_since_resize > 0 || self.run.started.may_have_caused_kills();
+        is_suspect && self.run.adoption.is_none()
+    }
+
     /// The pods that have the raise, and that it has not helped.
     pub(crate) fn uncured_pods(&self) -> Vec<NamedPod> {
         if self.run.started.unwell_pods.are_skipped() && self.run.started.restarting.is_empty() {

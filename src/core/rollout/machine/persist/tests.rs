@@ -39,6 +39,7 @@ fn validated_run(persist: Persist) -> Rollout {
         restarts: BTreeMap::new(),
         is_late: false,
         was_unwell: false,
+        crash_looping: [].into(),
         effect: ResizeEffect::MayHarm,
     };
     let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];

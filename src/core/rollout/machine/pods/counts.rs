@@ -31,6 +31,10 @@ pub(crate) struct PodCounts {
     pub temporarily_ineligible: usize,
     /// Selected pods that stay as unwell as they were.
     pub uncured: usize,
+    /// Those of them that were ready at their old values.
+    pub down_since_resize: usize,
+    /// Healthy pods that the run leaves alone because of them.
+    pub spared: usize,
     /// A pod that is selected or selectable is healthy.
     pub has_healthy: bool,
     /// Pods of the current step that were deleted other than by a template rollout, plus reverted pods.
@@ -116,6 +120,8 @@ impl PodCounts {
         } else if !self.has_healthy && pod.observed.ready {
             self.has_healthy = pod.progress == PodProgress::Eligible || pod.is_selected_and_present();
         }
+        self.down_since_resize += usize::from(pod.observed.is_down_since_resize && pod.is_selected_and_present());
+        self.spared += usize::from(pod.observed.is_spared);
         self.reverted += usize::from(pod.is_reverted());
         self.control_losses = self.control_losses.max(pod.losses.before_resize);
         let max_losses = self.least_stable.as_ref().map_or(0, |(losses, _)| *losses);

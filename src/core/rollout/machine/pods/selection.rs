@@ -21,8 +21,11 @@ use crate::core::model::pod::{ContainerView, PodUid, PodView, QosClass};
 use crate::core::model::recommendation::stable_hash::stable_order;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::record::evidence::restarting::crash_looping_containers;
 use crate::core::record::journal::{Entry, PodDisposition, Run, SelectedPod};
 use crate::core::record::run::pause::ResizeEffect;
+use crate::core::rollout::machine::reconciler::Rollout;
+use crate::core::rollout::observation::Observation;
 
 /// The pod slots of a step.
 #[derive(Clone, Copy, Debug)]
@@ -81,27 +84,32 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
     order
 }
 
-/// The entry that selects these pods, with their current values as the baselines. `desired` is the step's pod count.
-pub(crate) fn selection_entry(
-    run: &Run,
-    step: usize,
-    desired: usize,
-    uids: &[PodUid],
-    views: &BTreeMap<PodUid, PodView>,
-) -> Entry {
-    let selected = uids.iter().filter_map(|uid| views.get(uid));
-    let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
-    if let Entry::PodsSelected { pods, baselines, .. } = &mut entry {
-        for pod in pods {
-            // What only a superseded run has changed returns to the baseline.
-            let goal = baselines[pod.baseline].settings().chain(run.started.target.settings()).collect();
-            pod.effect = ResizeEffect::on(&views[&pod.uid], &goal);
-            pod.was_unwell = !run.started.unwell_pods.are_skipped() && !views[&pod.uid].is_ready();
-            // Creation times are in whole seconds.
-            pod.is_late = views[&pod.uid].created_at.is_some_and(|at| at.as_second() > run.at.as_second());
+impl Rollout {
+    /// The entry that selects these pods, with their current values as the baselines. `desired` is the step's pod count.
+    pub(crate) fn selection_entry(
+        &self,
+        step: usize,
+        desired: usize,
+        uids: &[PodUid],
+        observation: &Observation<'_>,
+    ) -> Entry {
+        let run = &self.run;
+        let selected = uids.iter().filter_map(|uid| observation.pods.get(uid));
+        let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
+        if let Entry::PodsSelected { pods, baselines, .. } = &mut entry {
+            for pod in pods {
+                let view = &observation.pods[&pod.uid];
+                // What only a superseded run has changed returns to the baseline.
+                let goal = baselines[pod.baseline].settings().chain(run.started.target.settings()).collect();
+                pod.effect = ResizeEffect::on(view, &goal);
+                pod.was_unwell = !run.started.unwell_pods.are_skipped() && !view.is_ready();
+                pod.crash_looping = crash_looping_containers(&self.history.runs, view, observation.now);
+                // Creation times are in whole seconds.
+                pod.is_late = view.created_at.is_some_and(|at| at.as_second() > run.at.as_second());
+            }
         }
+        entry
     }
-    entry
 }
 
 /// The entry that selects these pods. Each distinct baseline is stored once.
@@ -125,6 +133,7 @@ pub(crate) fn entry_with_baselines<'a>(
             restarts,
             is_late: false,
             was_unwell: false,
+            crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
         });
     }

@@ -85,6 +85,10 @@ pub(crate) struct PodFacts {
     pub is_recovering: bool,
     /// The run no longer waits for that.
     pub stays_unwell: bool,
+    /// It stays unwell, although it was ready at its old values.
+    pub is_down_since_resize: bool,
+    /// It is healthy, and the run leaves it alone because of a pod that is down since its resize.
+    pub is_spared: bool,
     /// It was ready before its raise, and a container that was already restarting has stopped again.
     pub has_crashed_again: bool,
     pub spec: SpecMatches,

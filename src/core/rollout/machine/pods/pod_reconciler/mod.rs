@@ -13,7 +13,8 @@ use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView, has_olde
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;
-use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage};
+use crate::core::record::evidence::restarting::crash_looping_containers;
+use crate::core::record::journal::{PodDisposition, RecordedPod, Run, RunSummary, Stage};
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{readiness, recovery, rescue, reverts};
 use crate::core::rollout::machine::pods::desired::{causes_restart, check_not_foreign, desired_resources};
@@ -27,6 +28,9 @@ const MIN_READY_AFTER_RESTART: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy)]
 pub(crate) struct PodReconciler<'a> {
     pub run: &'a Run,
+    pub earlier_runs: &'a [RunSummary],
+    /// No further healthy pod may be selected.
+    pub spares_healthy_pods: bool,
     pub workload: &'a ObservedWorkload,
     pub now: ConnectedInstant,
     pub wall_now: jiff::Timestamp,
@@ -188,14 +192,17 @@ impl PodReconciler<'_> {
             restarted_early: false,
             is_recovering: false,
             stays_unwell: false,
+            is_down_since_resize: false,
+            is_spared: false,
             has_crashed_again: recorded.is_some_and(|recorded| unwell::has_crashed_again(self.run, recorded, view)),
             has_outgrown: self.run.started.oom_kills_of(&view.uid).iter().any(|kill| kill.is_at_new_limit),
             spec,
         }
     }
 
-    fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
-        let progress = match self.workload {
+    /// Whether a step may select the pod, as far as the pod alone shows.
+    fn eligibility(&self, uid: &PodUid, view: &PodView) -> PodProgress {
+        match self.workload {
             ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
             ObservedWorkload::Present(_) if self.run.raised_by_hand(view).is_some() => {
                 PodProgress::Ineligible { temporary: false }
@@ -228,13 +235,26 @@ impl PodReconciler<'_> {
                     Err(reason) => PodProgress::Ineligible { temporary: is_temporary(&reason) },
                 }
             }
-        };
+        }
+    }
+
+    fn spares(&self, view: &PodView) -> bool {
+        self.spares_healthy_pods
+            && view.is_ready()
+            && crash_looping_containers(self.earlier_runs, view, self.wall_now).is_empty()
+    }
+
+    fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
+        let progress = self.eligibility(uid, view);
+        let is_spared = progress == PodProgress::Eligible && self.spares(view);
+        let progress = if is_spared { PodProgress::Ineligible { temporary: false } } else { progress };
+
         let mut deadlines = Deadlines::at(self.now);
         let min_ready = self.run.started.policy.min_ready;
         let has_restarted = pod_health::restart_counts(view).values().any(|count| *count > 0);
         let required_ready_time = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
         let recorded = self.run.pods.get(uid);
-        let observed = self.observe(recorded, view);
+        let observed = PodFacts { is_spared, ..self.observe(recorded, view) };
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
         let must_settle = is_untouched && view.is_ready() && !rescue::awaits_rescue(self.run, view);

@@ -170,6 +170,8 @@ impl PodReconciler<'_> {
 
         let has_settled = matches!(pod.progress, PodProgress::AtTarget { awaiting_ready_since: None, .. });
         let has_not_recovered = recorded.was_unwell && (!has_settled || pod.observed.stays_unwell);
+        pod.observed.is_down_since_resize =
+            pod.observed.stays_unwell && unwell::was_ready_at_old_values(self.run, recorded);
         pod.observed.is_recovering = has_not_recovered || pod.observed.has_crashed_again;
         PodTransition::Unchanged
     }
