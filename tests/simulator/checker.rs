@@ -16,7 +16,7 @@ use crate::persistence::Workload;
 use crate::pod::{Pod, difference, is_preempted, parse_pod};
 use crate::process::ACTOR_PREFIX;
 use crate::record::Run;
-use crate::scenario::{Action, Scenario};
+use crate::scenario::{Action, PodFault, Scenario};
 use crate::startup::{StartupState, is_trial_pod, memory_limit};
 
 /// kapr may still act on a state this old.
@@ -321,7 +321,10 @@ impl Checker {
         let counts_as_resized =
             |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_undone(other, pod));
         let resized = self.owned().into_iter().filter(counts_as_resized);
-        let resized = resized.filter(|(other, pod)| pod.ready || !run.resized_unready.contains(*other)).count();
+        // A pod that keeps crashing is ready between its exits.
+        let crashes = self.scenario.has(|action| *action == Action::PodBehavior(PodFault::CrashesAfterResize));
+        let resized = resized.filter(|(other, pod)| (pod.ready && !crashes) || !run.resized_unready.contains(*other));
+        let resized = resized.count();
         let eligible = self.eligible_history.iter().map(|(_, eligible)| *eligible).max().unwrap_or(0);
         let share = run.steps.get(run.step).copied().unwrap_or(Share::Percent(100));
         let (allowed, step) = (share.of(eligible), run.step + 1);

@@ -2,6 +2,7 @@
 
 mod blame;
 mod crashes;
+mod downtime;
 mod early;
 mod fleet;
 mod waits;

@@ -296,7 +296,8 @@ impl Simulation {
         let Some(mut result) = reported.result.take() else {
             // There was nothing to do, or the command was refused.
             let is_declined = matches!(code, 0 | 7);
-            self.rollout_refused |= is_declined && checker.run.is_none();
+            self.rollout_refused |=
+                is_declined && checker.run.is_none() && matches!(invocation, Invocation::Rollout(_));
             self.adopt_refused |= is_declined && matches!(invocation, Invocation::Adopt(_));
             return checker.log(format!("{name} ends with exit code {code} and no result"));
         };
