@@ -36,6 +36,8 @@ mod habits;
 #[cfg(test)]
 mod harm;
 #[cfg(test)]
+mod harmless_undo;
+#[cfg(test)]
 mod hazards;
 #[cfg(test)]
 mod holds;

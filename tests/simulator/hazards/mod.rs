@@ -3,6 +3,7 @@
 //! A seed draws the workload, the command and the moment at which someone else acts, including the prompt. The oracles
 //! read only the exit code, the cluster and the record. `HAZARD_SEEDS` sets the number of seeds for each row.
 
+mod harmless;
 mod world;
 
 use std::collections::BTreeSet;

@@ -41,6 +41,10 @@ pub enum Event {
     KillAtOldLimit,
     AddLimitRange,
     LoseReadiness,
+    /// The harmless neighbors of those events.
+    RaiseCpuInTemplate,
+    GrowHeapWithinLimit,
+    AddLowLimitRange,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -244,19 +248,32 @@ impl World {
                 let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}/resize", self.largest_pod());
                 self.patch(&path, &json!({"spec": {"containers": [hotfix]}})).await;
             }
-            Event::GrowHeap if self.shape.has_heap_in_template => {
-                self.patch_template(json!({"name": "app", "env": heap_variable(600)})).await;
+            Event::RaiseCpuInTemplate => {
+                let raised = self.shape.resources(300, self.template().limit);
+                self.patch_template(json!({"name": "app", "resources": raised})).await;
             }
-            Event::GrowHeap => drop(self.sandbox.apply(heap_config_map(600)).await.unwrap()),
+            Event::GrowHeap => self.set_heap(600).await,
+            Event::GrowHeapWithinLimit => self.set_heap(250).await,
             Event::KillAtOldLimit => self.sandbox.oom_kill(NAMESPACE, &self.largest_pod()),
             Event::LoseReadiness => self.sandbox.set_pod_ready(NAMESPACE, &self.largest_pod(), false),
-            Event::AddLimitRange => {
-                let spec = json!({"limits": [{"type": "Container", "min": {"memory": "480Mi"}}]});
-                let metadata = json!({"name": "floor", "namespace": NAMESPACE});
-                let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec});
-                self.sandbox.apply(range).await.unwrap();
-            }
+            Event::AddLimitRange => self.require_memory("480Mi").await,
+            Event::AddLowLimitRange => self.require_memory("400Mi").await,
         }
+    }
+
+    async fn set_heap(&self, mebibytes: u64) {
+        if self.shape.has_heap_in_template {
+            self.patch_template(json!({"name": "app", "env": heap_variable(mebibytes)})).await;
+        } else {
+            self.sandbox.apply(heap_config_map(mebibytes)).await.unwrap();
+        }
+    }
+
+    async fn require_memory(&self, minimum: &str) {
+        let spec = json!({"limits": [{"type": "Container", "min": {"memory": minimum}}]});
+        let metadata = json!({"name": "floor", "namespace": NAMESPACE});
+        let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec});
+        self.sandbox.apply(range).await.unwrap();
     }
 
     async fn patch_template(&self, container: Value) {

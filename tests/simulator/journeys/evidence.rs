@@ -61,6 +61,18 @@ async fn a_decrease_without_data_is_no_canary_for_a_strict_merge() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_increase_needs_no_data_for_a_strict_merge() {
+    let mut journey = Journey::in_clone(&[web().replace("history: 7d", "unscraped: 'true'")]).await;
+    journey.apply("The cluster has a Prometheus, which does not scrape web.", PROMETHEUS_SERVICE).await;
+    journey.git("switch -c resize");
+    journey.push_edit("memory: 128Mi", "memory: 200Mi");
+
+    journey.kapr("rollout --from git --verify --keep-going --steps=100% --lookback=2m --yes", 0).await;
+    journey.kapr("adopt --from git --require-canary --yes -- ./deploy", 0).await;
+    assert_eq!(journey.deploys(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_of_two_queries_can_be_corrected() {
     let mut journey = Journey::start(&[web(), PROMETHEUS_SERVICE.to_owned()]).await;
     let rollout = "rollout deploy/web --limits=memory=100Mi --steps=100% --lookback=2m --analysis-timeout=1m --yes";

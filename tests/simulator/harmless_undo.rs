@@ -1,0 +1,182 @@
+//! The invariant: without a hazard, every `rollback`, and every `--to-run` to values that have not failed, restores the pods.
+//!
+//! A seed draws a series of unadopted, adopted and failed runs. The oracle reads the pods and the exit codes.
+
+use std::time::Duration;
+
+use kapr::sandbox::SeededRng;
+use tokio::time::{Instant, sleep};
+
+use crate::environment::NAMESPACE;
+use crate::shop::{Shop, on_paused_clock};
+use crate::world::World;
+
+const FULL_SEEDS: u64 = 100;
+const AT_ONCE: &str = "--steps 100% --pause 0s --yes";
+
+/// In millicores and mebibytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Values {
+    cpu_request: u64,
+    cpu_limit: u64,
+    memory_limit: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Ending {
+    Unadopted,
+    Adopted,
+    Failed,
+}
+
+impl Values {
+    /// The amounts end in the run's `number`, so that no failed one is drawn again.
+    fn next(self, rng: &mut SeededRng, number: u64) -> Self {
+        let amount = 100 * (2 + rng.below(8)) + number;
+        match rng.below(8) {
+            0 => Self { cpu_request: amount, cpu_limit: self.cpu_limit.max(amount + 50), ..self },
+            1 | 2 => Self { cpu_request: amount / 2, cpu_limit: amount, ..self },
+            3 | 4 => Self { cpu_limit: self.cpu_limit + amount, ..self },
+            5 => Self { memory_limit: amount, ..self },
+            _ => Self { memory_limit: self.memory_limit + amount, ..self },
+        }
+    }
+
+    fn assignments(self) -> [String; 3] {
+        [
+            format!("requests.cpu={}m", self.cpu_request),
+            format!("limits.cpu={}m", self.cpu_limit),
+            format!("limits.memory={}Mi", self.memory_limit),
+        ]
+    }
+}
+
+/// A team's file often lists the unchanged values too.
+async fn roll_out(shop: &Shop, old: Values, new: Values, ending: Ending, lists_all: bool) {
+    let listed = new.assignments().into_iter().filter(|value| lists_all || !old.assignments().contains(value));
+    let values = listed.collect::<Vec<_>>().join(",");
+    let persist = if ending == Ending::Adopted { "--persist=adopt" } else { "" };
+    let line = format!("rollout deployment/web --set {values} {AT_ONCE} {persist}");
+    println!("{ending:?}: {line}");
+
+    if ending == Ending::Failed {
+        shop.sandbox.behave(NAMESPACE, "web", |pod| pod.unready_after_resize = true);
+        let recovery = async {
+            while !shop.record_entries().iter().rev().take(4).any(|entry| entry["entry"] == "rollbackStarted") {
+                sleep(Duration::from_secs(1)).await;
+            }
+            shop.sandbox.behave_normally();
+            shop.pod_names("web").iter().for_each(|pod| shop.sandbox.set_pod_ready(NAMESPACE, pod, true));
+        };
+        let late_recovery = async { (sleep(Duration::from_secs(5)).await, recovery.await) };
+        let line = format!("{line} --resize-timeout 20s");
+        tokio::join!(shop.kapr(&line), late_recovery).0.exits_with(3);
+    } else {
+        shop.kapr(&line).await.succeeds();
+    }
+    shop.settle().await;
+}
+
+async fn undo(rng: &mut SeededRng) {
+    let mut values = Values { cpu_request: 950, cpu_limit: 1950, memory_limit: 950 };
+    let initial = format!("requests.memory=64Mi,{}", values.assignments().join(","));
+    let shop = World::new().deployment("web", 2, &initial).start().await;
+    let lists_all = rng.below(2) == 0;
+    let runs = 2 + rng.below(4);
+
+    let mut after_runs = vec![shop.pod_values("web")];
+    for number in 1..=runs {
+        let ending = rng.pick(&[Ending::Unadopted, Ending::Unadopted, Ending::Adopted, Ending::Failed]);
+        let ending = if number == runs && ending == Ending::Failed { Ending::Unadopted } else { ending };
+        let new = values.next(rng, number);
+        roll_out(&shop, values, new, ending, lists_all).await;
+        values = if ending == Ending::Failed { values } else { new };
+        after_runs.push(shop.pod_values("web"));
+    }
+
+    let returns_to_run = rng.below(3) > 0;
+    let number = if returns_to_run { rng.below(runs) } else { runs - 1 };
+    let flag = if returns_to_run { format!("--to-run {number}") } else { String::new() };
+    shop.kapr(&format!("rollback deployment/web {flag} --yes")).await.succeeds();
+    assert_eq!(shop.pod_values("web"), after_runs[usize::try_from(number).unwrap()]);
+}
+
+#[test]
+fn every_undo_restores_the_pods() {
+    for seed in crate::seeds("SEEDS", FULL_SEEDS) {
+        println!("SEED={seed}");
+        on_paused_clock(undo(&mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_is_not_judged_by_a_template_that_it_does_not_write() {
+    let shop = World::new().deployment("web", 2, "requests.cpu=1,limits.cpu=2").start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=200m,limits.cpu=500m {AT_ONCE}")).await.succeeds();
+    shop.kapr(&format!("rollout deployment/web --set limits.cpu=2 {AT_ONCE}")).await.succeeds();
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+    assert_eq!(shop.pod_values("web"), ["requests.cpu=200m,limits.cpu=500m"; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_spares_the_unchanged_values_of_its_file() {
+    let first = Values { cpu_request: 300, cpu_limit: 900, memory_limit: 256 };
+    let shop =
+        World::new().deployment("web", 2, "requests.cpu=400m,requests.memory=64Mi,limits.cpu=900m,limits.memory=256Mi");
+    let shop = shop.start().await;
+    roll_out(&shop, Values { cpu_request: 400, ..first }, first, Ending::Unadopted, true).await;
+    let after_first = shop.pod_values("web");
+    roll_out(&shop, first, Values { cpu_request: 50, ..first }, Ending::Failed, true).await;
+    roll_out(&shop, first, Values { memory_limit: 512, ..first }, Ending::Unadopted, true).await;
+
+    shop.kapr("rollback deployment/web --to-run 1 --yes").await.succeeds();
+    assert_eq!(shop.pod_values("web"), after_first);
+}
+
+const BEFORE_RUN: &str = "requests.cpu=300m,requests.memory=128Mi";
+
+/// A run has lowered one value and raised another. Since then, its first pod has become unready.
+async fn with_an_unready_pod() -> Shop {
+    let shop = World::new().deployment("web", 2, BEFORE_RUN).start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=100m,requests.memory=200Mi {AT_ONCE}"))
+        .await
+        .succeeds();
+    let pod = &shop.pod_names("web")[0];
+    shop.sandbox.behave(NAMESPACE, pod, |pod| pod.never_ready = true);
+    shop.sandbox.set_pod_ready(NAMESPACE, pod, false);
+    shop.settle().await;
+    shop
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_names_a_pod_that_was_unready_and_does_not_wait_for_it() {
+    let shop = with_an_unready_pod().await;
+
+    let start = Instant::now();
+    let screen = shop.screen("rollback deployment/web --yes", 0).await;
+
+    assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
+    assert_eq!(shop.pod_values("web"), [BEFORE_RUN; 2]);
+    insta::assert_snapshot!(screen);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_rollback_knows_which_pod_was_unready() {
+    let shop = with_an_unready_pod().await;
+    shop.kapr("rollback deployment/web --yes --timeout 5s").await.exits_with(5);
+    shop.kapr("resume deployment/web --yes").await.succeeds();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_still_watches_the_pod_that_was_ready() {
+    let shop = with_an_unready_pod().await;
+    let loss = async {
+        sleep(Duration::from_secs(5)).await;
+        shop.sandbox.set_pod_ready(NAMESPACE, &shop.pod_names("web")[1], false);
+    };
+
+    let start = Instant::now();
+    tokio::join!(shop.kapr("rollback deployment/web --yes"), loss).0.exits_with(8);
+    assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
+}
