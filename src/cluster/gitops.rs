@@ -144,6 +144,7 @@ async fn list_release_values(api: &Api<Secret>) -> kube::Result<Vec<ReleaseValue
         namespace: String,
         config: Value,
         manifest: String,
+        info: Value,
     }
 
     let mut releases = Vec::new();
@@ -155,6 +156,7 @@ async fn list_release_values(api: &Api<Secret>) -> kube::Result<Vec<ReleaseValue
             name: release.name,
             namespace: release.namespace,
             values: release.config,
+            deployed_at: release.info["last_deployed"].as_str().and_then(|time| time.parse().ok()),
         }));
 
         page.continue_token = list.metadata.continue_.filter(|token| !token.is_empty());

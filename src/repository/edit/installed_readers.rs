@@ -49,7 +49,8 @@ impl Lookup<'_> {
         }
 
         let values = self.deployed_values(file);
-        let current = contains(&release.values, &values).then(|| values.clone());
+        let current =
+            [values.clone(), self.checked_out_values(file)].into_iter().find(|now| contains(&release.values, now));
         let reading = match current.or_else(|| self.earlier_revision(release, file, &values)) {
             Some(_) if self.equals_other_file(release, file, &values) => return None,
             Some(given) => Reading { given, overridden: Vec::new() },
@@ -58,10 +59,14 @@ impl Lookup<'_> {
         (!self.is_given_other_files(release, file)).then_some(reading)
     }
 
-    /// What another release may have got from its own file. It may have been deployed from this checkout since ours was.
-    fn possible_values(&self, file: &str) -> Vec<Value> {
-        let mut values = self.recent_values(file);
-        values.push(Snapshot { edits: &Edits::new(), ..self.snapshot }.values(file));
+    fn checked_out_values(&self, file: &str) -> Value {
+        Snapshot { edits: &Edits::new(), ..self.snapshot }.values(file)
+    }
+
+    /// What another release may have got from its own file, which may have changed since it was deployed.
+    fn possible_values(&self, release: &ReleaseValues, file: &str) -> Vec<Value> {
+        let mut values = release.deployed_at.map_or_else(|| self.recent_values(file), |at| self.values_since(file, at));
+        values.push(self.checked_out_values(file));
         values
     }
 
@@ -90,8 +95,9 @@ impl Lookup<'_> {
         // Beside our release, the file of another environment may fit by chance.
         let is_beside_us = release.namespace == self.release_namespace();
         let mut others = self.other_values_files(file).filter(|other| !is_beside_us || release.hints_at(other, file));
-        let has_better_file =
-            others.any(|other| self.possible_values(other).iter().any(|values| release.fits_better(values, &reading)));
+        let has_better_file = others.any(|other| {
+            self.possible_values(release, other).iter().any(|values| release.fits_better(values, &reading))
+        });
         (!reading.overridden.is_empty() && !has_better_file).then_some(reading)
     }
 
@@ -120,7 +126,7 @@ impl Lookup<'_> {
         others.any(|other| {
             (is_only_a_part || release.names(other))
                 && catalog.may_be_values(other)
-                && self.possible_values(other).iter().any(|values| release.equals(values))
+                && self.possible_values(release, other).iter().any(|values| release.equals(values))
         })
     }
 }

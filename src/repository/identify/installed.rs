@@ -71,8 +71,11 @@ impl Lookup<'_> {
     pub(crate) fn recent_values(&self, file: &str) -> Vec<Value> {
         let deployed_at = self.live.deployed_at();
         let since = deployed_at.checked_sub(SignedDuration::from_hours(30 * 24)).unwrap_or(Timestamp::MIN);
+        self.values_since(file, since)
+    }
 
-        let revisions = self.deployed_branch().revisions(&[file.to_owned()], since, deployed_at);
+    pub(crate) fn values_since(&self, file: &str, since: Timestamp) -> Vec<Value> {
+        let revisions = self.deployed_branch().revisions(&[file.to_owned()], since, self.live.deployed_at());
         revisions.iter().map(|edits| Snapshot { edits, ..self.snapshot }.values(file)).collect()
     }
 

@@ -21,7 +21,13 @@ fn beside_worker(files: &[(&str, &str)], values: &str) -> WorkTree {
     let values = json_documents(values).remove(0);
     let mut release = stored_release(&values);
     release["chart"]["metadata"]["name"] = json!("worker");
-    let values = ReleaseValues { name: "worker".to_owned(), namespace: "shop".to_owned(), values, has_owner: false };
+    let values = ReleaseValues {
+        name: "worker".to_owned(),
+        namespace: "shop".to_owned(),
+        values,
+        deployed_at: None,
+        has_owner: false,
+    };
     tree.live.other_releases.push(OtherRelease { values, release });
     tree.options.values_file = Some("prod.yaml".to_owned());
     tree
@@ -287,4 +293,33 @@ fn an_unlisted_patch_of_a_kustomization_deploys_nothing() {
 
     let placement = WorkTree::new(&files).flux("kustomize", "web").without_tools().edit(&["apps/web.yaml"]);
     assert_eq!(placement.unverified(), None);
+}
+
+#[rstest]
+#[case::upgraded_since(AFTER, true)]
+#[case::still_from_its_copy("2026-03-01T10:30:00Z", false)]
+#[ignore = "needs helm"]
+fn a_former_copy_explains_only_a_release_from_its_time(#[case] deployed_at: &str, #[case] is_reader: bool) {
+    let shared = "resources: {requests: {cpu: 100m}}\n";
+    let mut tree = sharing("prod.yaml", shared, shared);
+    tree.live.other_releases[0].values.deployed_at = deployed_at.parse().ok();
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, "2026-03-01T10:00:00Z", "worker.yaml", shared);
+    commit(&mut tree, BEFORE, "worker.yaml", "{}\n");
+    publish(&mut tree);
+
+    assert_eq!(tree.place().is_err(), is_reader);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_release_that_was_upgraded_from_the_branch_is_a_reader() {
+    let with_old_key = format!("{SHARED}legacy: true\n");
+    let mut tree = sharing("prod.yaml", &with_old_key, SHARED);
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, BEFORE, "prod.yaml", &with_old_key);
+    publish(&mut tree);
+
+    commit(&mut tree, AFTER, "prod.yaml", SHARED);
+    assert!(tree.place().is_err());
 }

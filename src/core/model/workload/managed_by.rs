@@ -105,6 +105,7 @@ pub struct ReleaseValues {
     pub name: String,
     pub namespace: String,
     pub values: Value,
+    pub deployed_at: Option<jiff::Timestamp>,
     /// A Flux `HelmRelease` has installed it.
     pub has_owner: bool,
 }
