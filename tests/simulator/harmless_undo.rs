@@ -180,3 +180,21 @@ async fn a_rollback_still_watches_the_pod_that_was_ready() {
     tokio::join!(shop.kapr("rollback deployment/web --yes"), loss).0.exits_with(8);
     assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_does_not_wait_for_the_back_off_of_a_stopped_container() {
+    let shop = World::new().deployment("web", 1, BEFORE_RUN).start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=100m,requests.memory=200Mi {AT_ONCE}"))
+        .await
+        .succeeds();
+    for _ in 0..6 {
+        while shop.sandbox.view().ready_pods(NAMESPACE, "web") == 0 {
+            sleep(Duration::from_secs(1)).await;
+        }
+        shop.sandbox.crash(NAMESPACE, &shop.pod_names("web")[0]);
+        sleep(Duration::from_secs(2)).await;
+    }
+
+    shop.kapr("rollback deployment/web --yes --timeout 30s").await.succeeds();
+    assert_eq!(shop.pod_values("web"), [BEFORE_RUN]);
+}

@@ -95,7 +95,7 @@ pub struct RunResult {
     /// The pods that were unwell before the raise, and still are.
     #[serde(skip)]
     pub still_unwell: Vec<NamedPod>,
-    /// The pods that were not ready when a rollback began to lower their values, and still are not.
+    /// The pods that were not ready when a rollback began to lower their values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unready_before_rollback: Vec<NamedPod>,
     /// Someone has raised a value in the template since the run was confirmed, so `resume` would refuse.

@@ -30,6 +30,9 @@ pub(crate) const JUST_NOW: Duration = Duration::from_mins(15);
 /// A process that has run for this long, and for twice as long as the last one, has ended a crash loop.
 pub(crate) const RECOVERED_AFTER: Duration = Duration::from_mins(4);
 
+/// The processes of a crash loop do not all live equally long.
+const EXIT_JITTER: Duration = Duration::from_mins(1);
+
 /// The containers that have terminated `within` that time in any of the pods, other than through one of the earlier `runs`.
 pub(crate) fn restarting_containers<'a>(
     runs: &[RunSummary],
@@ -49,16 +52,28 @@ pub(crate) fn crash_looping_containers(runs: &[RunSummary], pod: &PodView, now: 
     containers
 }
 
+/// Whether a crash-looping container of the pod has not yet outlived its last process.
+pub(crate) fn is_due_to_exit(runs: &[RunSummary], pod: &PodView, now: Timestamp) -> bool {
+    let looping = crash_looping_containers(runs, pod, now);
+    let mut containers = looping.iter().filter_map(|name| pod.containers.get(name));
+    containers.any(|container| last_life(container).is_some_and(|life| uptime(container, now) <= life + EXIT_JITTER))
+}
+
+fn last_life(container: &ContainerView) -> Option<Duration> {
+    let exit = container.last_termination()?;
+    Some(elapsed(exit.started_at?, exit.finished_at?))
+}
+
+fn uptime(container: &ContainerView, now: Timestamp) -> Duration {
+    let ContainerState::Running { since: Some(since), .. } = container.state else { return Duration::ZERO };
+    elapsed(since, now)
+}
+
 /// Status keeps only the last exit, but that process started soon after the exit before it.
 fn exits_repeatedly(container: &ContainerView, now: Timestamp) -> bool {
-    let Some(exit) = container.last_termination() else { return false };
-    let (Some(started_at), Some(finished_at)) = (exit.started_at, exit.finished_at) else { return false };
+    let Some(life) = last_life(container) else { return false };
 
-    let life = elapsed(started_at, finished_at);
-    let has_recovered = matches!(
-        container.state,
-        ContainerState::Running { since: Some(since), .. } if elapsed(since, now) > RECOVERED_AFTER.max(life * 2)
-    );
+    let has_recovered = uptime(container, now) > RECOVERED_AFTER.max(life * 2);
     container.restart_count >= 2 && life <= JUST_NOW && !has_recovered
 }
 

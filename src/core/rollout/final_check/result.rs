@@ -124,7 +124,7 @@ impl RunResult {
         }
         if !self.unready_before_rollback.is_empty() {
             let names = name_list(self.unready_before_rollback.iter().map(|pod| &pod.name), MAX_LISTED_PODS);
-            notes.push(format!("not ready, as before the rollback: {names}"));
+            notes.push(format!("not watched, because already unready before the rollback: {names}"));
         }
         notes.extend(self.notes_of_final_check());
         notes.extend(self.remaining_edit.clone());

@@ -183,10 +183,10 @@ impl Rollout {
         by_name(pods.filter(|pod| !pod.is_node_unready && (!pod.is_ready() || was_killed_since(pod, since))))
     }
 
-    /// The pods that a rollback with lower values has not watched, and that are still not ready.
-    pub(super) fn unready_all_along(&self, observation: &Observation<'_>) -> Vec<NamedPod> {
+    /// The pods that a rollback with lower values has not watched.
+    pub(super) fn unwatched_pods(&self, observation: &Observation<'_>) -> Vec<NamedPod> {
         let pods = self.restored_pods(false).filter_map(|(uid, _)| observation.pods.get(uid));
-        by_name(pods.filter(|pod| self.restored_at.is_some() && !pod.is_ready()))
+        by_name(pods.filter(|_| self.restored_at.is_some()))
     }
 
     /// Extends a requested rollback to the pods that were created from a pod template with the run's values.

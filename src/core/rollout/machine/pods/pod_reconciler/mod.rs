@@ -13,7 +13,7 @@ use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView, has_olde
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;
-use crate::core::record::evidence::restarting::crash_looping_containers;
+use crate::core::record::evidence::restarting::is_due_to_exit;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, RunSummary, Stage};
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{readiness, recovery, rescue, reverts};
@@ -239,9 +239,7 @@ impl PodReconciler<'_> {
     }
 
     fn spares(&self, view: &PodView) -> bool {
-        self.spares_healthy_pods
-            && view.is_ready()
-            && crash_looping_containers(self.earlier_runs, view, self.wall_now).is_empty()
+        self.spares_healthy_pods && view.is_ready() && !is_due_to_exit(self.earlier_runs, view, self.wall_now)
     }
 
     fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
@@ -337,7 +335,8 @@ impl PodReconciler<'_> {
         // A container that these values cannot keep running has them even while it is stopped.
         let is_oom_recovery = recovery::is_recovering(self.run, recorded, view);
         let was_crash_looping = if is_oom_recovery { pod.goal == PodGoal::Baseline } else { is_unwell(recorded, pod) };
-        let has_values = (was_crash_looping || pod.observed.has_outgrown) && resize::kubelet_reports(view, &desired);
+        let may_be_stopped = was_crash_looping || pod.observed.has_outgrown || self.run.is_undoing_on_request();
+        let has_values = may_be_stopped && resize::kubelet_reports(view, &desired);
         if state == ResizeState::Applied || has_values || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
         } else {
