@@ -110,7 +110,7 @@ pub struct CommitArgs {
     /// With -f, also write the values of KRR or a VPA that only new pods can get; they get no canary
     #[arg(long, requires = "filename")]
     pub all_values: bool,
-    /// With --from git: also take out every workload for which adopt would refuse the merge
+    /// With --from git: also take out every workload for which adopt would refuse the merge, or whose owner ignores resources
     ///
     /// This denies nothing, so values that have not failed can be proposed again. A value that undoes a decrease stays.
     #[arg(long, requires = "from")]

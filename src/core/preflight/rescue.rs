@@ -10,7 +10,7 @@ use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::raises_memory_limit;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::preflight::safety::SafetyChecks;
 use crate::core::record::evidence::oom::LastKill;
 use crate::core::record::journal::{Pace, Record, Rescue, Run, UnwellPods};
@@ -50,7 +50,14 @@ impl Rescue {
                     .and_then(LastKill::at_current_limit)
                     .is_some_and(|at| elapsed(at, now) <= RECENT)
         };
-        let follows_kill = replicas.iter().any(|pod| containers.iter().any(|name| was_killed(pod, name)));
+        // The kill of a pod that has the higher CPU limit already may be the result of that limit.
+        let cpu_limits = raises.settings().filter(|raise| raise.slot.key == ResourceKey::LimitsCpu);
+        let cpu_limits = cpu_limits.collect::<ContainerResources>();
+        let raises_cpu_limit = !cpu_limits.is_empty();
+        let mut unaffected = replicas
+            .iter()
+            .filter(|pod| !raises_cpu_limit || !contains_values(&pod.desired_of(target.keys()), &cpu_limits));
+        let follows_kill = unaffected.any(|pod| containers.iter().any(|name| was_killed(pod, name)));
         let pace = if spec.has_explicit_pace {
             Pace::Explicit
         } else if follows_kill {
@@ -59,7 +66,6 @@ impl Rescue {
             Pace::Default
         };
 
-        let raises_cpu_limit = raises.settings().any(|raise| raise.slot.key == ResourceKey::LimitsCpu);
         let may_cause_kills = raises_cpu_limit && !follows_kill;
         Some(Self { containers, pace, since: now, may_cause_kills, kills: BTreeMap::new() })
     }

@@ -176,3 +176,46 @@ async fn oom_kills_beside_a_higher_cpu_limit_are_urgent_only_at_the_old_limit(
     tokio::join!(rollout, kills).0.exits_with(8);
     assert_eq!(shop.pod_values("web").iter().filter(|values| *values != CPU_LIMITED).count(), raised);
 }
+
+/// Every pod has exited twice, and has been stable for longer than those processes lived.
+#[tokio::test(start_paused = true)]
+async fn pods_that_have_outlived_their_last_process_are_spared() {
+    let shop = World::new().deployment("web", 4, CPU_LIMITED).start().await;
+    for _ in 0..2 {
+        shop.pod_names("web").iter().for_each(|pod| shop.sandbox.crash(NAMESPACE, pod));
+        sleep(LIFE).await;
+    }
+    sleep(Duration::from_mins(2)).await;
+    shop.sandbox.behave(NAMESPACE, "web", |pod| pod.crash_after_resize = Some(Duration::from_secs(3)));
+
+    shop.kapr("rollout deployment/web --set limits.cpu=2 --yes").await.exits_with(8);
+    assert_eq!(shop.pod_values("web").iter().filter(|values| *values == CPU_LIMITED).count(), 3);
+}
+
+#[rstest]
+#[case::the_same_values("300Mi", 3, 1)]
+#[case::more_memory("600Mi", 8, 2)]
+#[tokio::test(start_paused = true)]
+async fn a_retry_does_not_take_its_own_kill_for_an_incident(
+    #[case] limit: &str,
+    #[case] code: u8,
+    #[case] max_raised: usize,
+) {
+    let shop = World::new().deployment("web", 4, CPU_LIMITED).start().await;
+    let kills = async {
+        loop {
+            sleep(Duration::from_secs(4)).await;
+            let pods = std::iter::zip(shop.pod_names("web"), shop.pod_values("web"));
+            pods.filter(|(_, values)| values != CPU_LIMITED)
+                .for_each(|(pod, _)| shop.sandbox.oom_kill(NAMESPACE, &pod));
+        }
+    };
+    let attempts = async {
+        shop.kapr("rollout deployment/web --set limits.cpu=2,limits.memory=300Mi --yes").await.exits_with(8);
+        let retry = format!("rollout deployment/web --set limits.cpu=2,limits.memory={limit} --yes --timeout 4m");
+        shop.kapr(&retry).await.exits_with(code);
+    };
+
+    tokio::select! { () = attempts => {}, () = kills => {} }
+    assert!(shop.pod_values("web").iter().filter(|values| *values != CPU_LIMITED).count() <= max_raised);
+}

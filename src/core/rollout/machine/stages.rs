@@ -320,6 +320,12 @@ impl Rollout {
             return Progress::Changed;
         }
 
+        if self.counts.spared > 0 {
+            let message = "the healthy pods keep their values, because a pod with these values is down".to_owned();
+            self.roll_back(Cause::NoPodsLeft { message }, observation, out);
+            return Progress::Changed;
+        }
+
         let is_unreachable = self.counts.unreachable > 0;
         // Once the unreachable pods are evicted, their replacements get the whole timeout.
         if std::mem::replace(&mut self.awaits_unreachable_pods, is_unreachable) != is_unreachable {

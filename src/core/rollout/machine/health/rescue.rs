@@ -110,7 +110,15 @@ impl Rollout {
             None => container.desired.get(ResourceKey::LimitsMemory)?,
         };
         let is_during_run = exit.finished_at.is_some_and(|at| at.as_second() >= rescue.since.as_second());
-        (is_during_run && limit <= new_limit).then(|| kill_at(limit))
+        // A pod that had the higher CPU limit before this run does not show that the others are in danger.
+        let cpu_limit = selected
+            .map_or(Some(&container.desired), |recorded| recorded.baseline.get(name))?
+            .get(ResourceKey::LimitsCpu);
+        let has_suspect_limit = rescue.may_cause_kills
+            && cpu_limit.is_some()
+            && cpu_limit == run.started.target.get(name)?.get(ResourceKey::LimitsCpu);
+        let is_relevant = limit == new_limit || (limit < new_limit && !has_suspect_limit);
+        (is_during_run && is_relevant).then(|| kill_at(limit))
     }
 
     /// Returns the pods, which must be reconciled again.
