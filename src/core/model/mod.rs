@@ -3,6 +3,7 @@
 //! They decide what Kubernetes means, such as how far a resize has come. Start with [`resources`], [`pod`] and
 //! [`workload`]. [`suggestion`] has the commands that kapr suggests.
 
+pub mod failed_requests;
 pub mod pod;
 pub(crate) mod quota_message;
 pub mod recommendation;
