@@ -400,7 +400,8 @@ fn client_hooks(verbosity: u8, terminal: Terminal) -> Hooks {
         progress::clear();
         terminal.set_suspended(*is_running);
     });
-    Hooks { warning: Some(warning), request: (verbosity >= TRACE_VERBOSITY).then_some(request), plugin: Some(plugin) }
+    let request = (verbosity >= TRACE_VERBOSITY).then_some(request);
+    Hooks { warning: Some(warning), request, plugin: Some(plugin), failures: Scope::current().failures.clone() }
 }
 
 /// The precision of a clock skew estimate from a single response.

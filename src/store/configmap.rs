@@ -42,6 +42,7 @@ const PROBE_TTL: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct KubeStore {
     pub(super) read: kube::Client,
+    shortcut: kube::Client,
     pub(super) write: kube::Client,
     pub(super) field_manager: String,
     /// The time for leases.
@@ -56,6 +57,7 @@ impl KubeStore {
     pub fn new(connection: &Connection, field_manager: &str) -> Self {
         Self {
             read: connection.read.clone(),
+            shortcut: connection.shortcut.clone(),
             write: connection.write.clone(),
             field_manager: field_manager.to_owned(),
             now: Arc::new(Timestamp::now),
@@ -82,7 +84,7 @@ impl KubeStore {
             return;
         }
 
-        let api = Api::<ConfigMap>::namespaced(self.read.clone(), namespace);
+        let api = Api::<ConfigMap>::namespaced(self.shortcut.clone(), namespace);
         let cache = Reflector::of(api, Config::default().labels(&record_selector()), |map| {
             let mut map = map.clone();
             map.metadata.managed_fields = None;

@@ -28,6 +28,7 @@ use super::environment;
 use crate::clock::Clock;
 use crate::cluster::client::environment as client;
 use crate::cluster::client::environment::Transport;
+use crate::core::model::failed_requests::FailureLog;
 use crate::engine::{ProcessIdentity, query_permits};
 use crate::metrics::trust::TrustStore;
 use crate::metrics::{AwsKeys, PrometheusClients};
@@ -105,6 +106,7 @@ pub(crate) struct Scope {
     /// Set once the command line is parsed.
     pub invocation: OnceLock<Invocation>,
     pub said: Said,
+    pub failures: FailureLog,
     tasks: Mutex<Vec<AbortHandle>>,
 }
 
@@ -121,10 +123,21 @@ tokio::task_local! {
 
 impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
-        let (stdin, signals, invocation, said, tasks) = Default::default();
+        let (stdin, signals, invocation, said, failures, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
         let prometheus = Arc::new(PrometheusClients::new(AwsKeys::new(|name| environment.variable(name))));
-        Arc::new(Self { environment, stdin, signals, query_permits, prometheus, trusted, invocation, said, tasks })
+        Arc::new(Self {
+            environment,
+            stdin,
+            signals,
+            query_permits,
+            prometheus,
+            trusted,
+            invocation,
+            said,
+            failures,
+            tasks,
+        })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

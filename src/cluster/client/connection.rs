@@ -16,9 +16,10 @@ use super::config::{self, ResolvedConfig};
 use super::environment::Environment;
 pub use super::error::ConnectError;
 pub use super::middleware::Invocation;
-use super::middleware::{ClientMode, Hooks, Middleware, Rebuild};
+use super::middleware::{ClientMode, FailureReporter, Hooks, Middleware, Rebuild};
 pub use super::options::{ConnectOptions, Impersonation};
 use super::{credentials, exec_plugin, identity, oidc, snapshot, transport};
+use crate::core::model::failed_requests::FailureLog;
 use crate::core::model::recommendation::is_valid_name;
 
 const MAX_NAMESPACE_LEN: usize = 63;
@@ -28,6 +29,9 @@ const MAX_NAMESPACE_LEN: usize = 63;
 pub struct Connection {
     /// For reads: has a deadline, and retries 429 and transient 5xx responses within it.
     pub read: kube::Client,
+    /// Like `read`, for a list or a watch that only saves requests. If it fails, the caller reads each object, so it is not
+    /// listed as a failed read.
+    pub(crate) shortcut: kube::Client,
     /// For writes: has a deadline and does not retry, so the caller sees every rejection.
     pub write: kube::Client,
     /// For watches and their lists: does not retry, and a stream has no deadline.
@@ -73,8 +77,10 @@ impl Connection {
         let client = make_client(&initial, &environment, &invocation.hooks).await?;
         let rebuild = client_rebuilder(&options, &environment, &initial, &invocation.hooks);
         let ResolvedConfig { server_url, proxy, context, user, .. } = initial;
+        let failures = FailureReporter::new(invocation.hooks.failures.clone(), context.clone(), namespace.clone());
+        let timeout = options.request_timeout;
         let middleware =
-            Middleware::new(server_url.clone(), proxy, client, options.request_timeout, invocation, Some(rebuild));
+            Middleware::new(server_url.clone(), proxy, client, timeout, invocation, Some(rebuild), failures);
         Ok(Self { context, user, ..Self::with_middleware(middleware, server_url, namespace) })
     }
 
@@ -83,13 +89,17 @@ impl Connection {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
         let (proxy, rebuild) = (None, None);
-        let middleware = Middleware::new(server.clone(), proxy, client, timeout, Invocation::default(), rebuild);
-        Self::with_middleware(middleware, server, namespace.into())
+        let namespace = namespace.into();
+        let failures = FailureReporter::new(FailureLog::default(), None, namespace.clone());
+        let middleware =
+            Middleware::new(server.clone(), proxy, client, timeout, Invocation::default(), rebuild, failures);
+        Self::with_middleware(middleware, server, namespace)
     }
 
     fn with_middleware(middleware: Arc<Middleware>, server_url: String, namespace: String) -> Self {
         Self {
             read: middleware.client(ClientMode::Read, &namespace),
+            shortcut: middleware.client(ClientMode::Shortcut, &namespace),
             write: middleware.client(ClientMode::Write, &namespace),
             watch: middleware.client(ClientMode::Watch, &namespace),
             context: None,
@@ -118,9 +128,14 @@ impl Connection {
         self.middleware.clock_skew()
     }
 
+    /// What the command could not read, through this connection or another.
+    pub(crate) fn failures(&self) -> &FailureLog {
+        self.middleware.failures()
+    }
+
     /// A connection whose `read` client asks each question only once.
     pub(crate) fn snapshot(&self) -> Self {
-        let read = snapshot::client(Arc::clone(&self.middleware), self.read.clone());
+        let read = snapshot::client(Arc::clone(&self.middleware), self.shortcut.clone());
         Self { read, is_snapshot: true, ..self.clone() }
     }
 

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, Scope, feature_name, namespace_check};
-use crate::cli::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
+use crate::cli::args::global::{KubeFlags, OutputFlags, choice};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::environment;
 use crate::cli::session::Session;
@@ -35,7 +35,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::Mode;
 use crate::render::term::style::Line;
-use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging};
+use crate::render::term::text::{sanitize, wrap_hanging};
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
 ///
@@ -151,7 +151,8 @@ pub(crate) async fn run(
     let mode = Session::mode_of(output);
     // Clear the progress line, because a credential plugin may prompt on the terminal.
     let on_credential_plugin: Hook<bool> = Arc::new(|_| progress::clear());
-    let hooks = Hooks { plugin: Some(on_credential_plugin), ..Hooks::default() };
+    let failures = environment::Scope::current().failures.clone();
+    let hooks = Hooks { plugin: Some(on_credential_plugin), failures, ..Hooks::default() };
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), hooks, ..Invocation::default() };
     let open = Connection::open(kube.connect_options(), environment::for_connections(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
@@ -162,10 +163,7 @@ pub(crate) async fn run(
     let metrics =
         progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
     let report = progress::during(mode, "checking the cluster", None, build_report(&connection, scope, metrics)).await;
-    if output.output == OutputFormat::Json {
-        let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
-        writeln!(out, "{}", sanitize_json(&text))?;
-    } else if let Some(text) = document(&output.output, || json!(report))? {
+    if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
         write_table(&report, &kube.connection_flags(), stdout_columns(), out)?;

@@ -1,8 +1,9 @@
 //! Inspection and copying of HTTP requests and responses.
 
 use http::header::{CONTENT_TYPE, HeaderMap};
-use http::{Method, Request};
+use http::{Method, Request, Response};
 use kube::client::Body;
+use std::time::Duration;
 
 use crate::cluster::wire::protobuf::{self, PROTOBUF};
 
@@ -24,6 +25,17 @@ pub(super) fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
     *copy.headers_mut() = request.headers().clone();
     *copy.extensions_mut() = request.extensions().clone();
     Some(copy)
+}
+
+/// Reads the body of a stream that the server has failed to open, so that its message can be shown.
+pub(super) async fn with_error_body(response: Response<Body>) -> Response<Body> {
+    if !response.status().is_server_error() {
+        return response;
+    }
+
+    let (parts, body) = response.into_parts();
+    let bytes = tokio::time::timeout(Duration::from_secs(2), body.collect_bytes()).await;
+    Response::from_parts(parts, bytes.ok().and_then(Result::ok).unwrap_or_default().into())
 }
 
 /// Whether the response is a stream. Streams have no deadline on any client.

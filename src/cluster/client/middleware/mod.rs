@@ -3,13 +3,16 @@
 //!
 //! All clients of a connection share one `Middleware`, which must not read a kubeconfig or print.
 
+mod failures;
+mod hooks;
 mod messages;
+mod unserved;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header::{DATE, HeaderMap, HeaderValue, USER_AGENT, WARNING};
 use http::{Method, Request, Response, StatusCode};
@@ -20,8 +23,12 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tower::BoxError;
 
-use self::messages::{clone_request, content_type, describe, is_complete};
+pub(crate) use self::failures::FailureReporter;
+use self::failures::Target;
+pub use self::hooks::{Hook, Hooks, Invocation, RequestTrace};
+use self::messages::{clone_request, content_type, describe, is_complete, with_error_body};
 pub(crate) use self::messages::{is_review, is_stream};
+use self::unserved::OptionalResource;
 use super::auth_grace::AuthGrace;
 use super::error::ConnectError;
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
@@ -29,56 +36,16 @@ use super::response_cache;
 use super::warnings;
 use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::errors::{self, RequestError};
+use crate::core::model::failed_requests::FailureLog;
 
 /// Builds a new client from the current kubeconfig.
 pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;
-
-/// A callback in [`Hooks`].
-pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
-
-/// The command's identity in the audit log, and its callbacks.
-#[derive(Clone, Default)]
-pub struct Invocation {
-    /// The `Kubectl-Command` header, such as `kubectl kapr rollout`.
-    pub command: String,
-    /// The `Kubectl-Session` header, which is unique to this process.
-    pub session: String,
-    pub hooks: Hooks,
-}
-
-/// Callbacks that report warnings, requests and plugin runs. They may be called from any task and must not block.
-#[derive(Clone, Default)]
-pub struct Hooks {
-    /// Called once for each distinct `Warning` header.
-    pub warning: Option<Hook<str>>,
-    /// Called for each request, for `-v=6`.
-    pub request: Option<Hook<RequestTrace>>,
-    /// Called when a credential plugin starts (true) and exits (false).
-    pub plugin: Option<Hook<bool>>,
-}
-
-/// One request as `-v=6` shows it: no headers, no bodies.
-#[derive(Clone, Debug)]
-pub struct RequestTrace {
-    pub method: String,
-    pub url: String,
-    /// `None` if there was no response.
-    pub status: Option<StatusCode>,
-    pub latency: Duration,
-}
-
-impl fmt::Display for RequestTrace {
-    /// kubectl's format: `GET https://host/path 200 OK in 12 milliseconds`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let status = self.status.map_or_else(|| "no response".to_owned(), |status| status.to_string());
-        write!(f, "{} {} {status} in {} milliseconds", self.method, self.url, self.latency.as_millis())
-    }
-}
 
 /// A client's deadline and retry behavior; see the fields of [`super::connection::Connection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientMode {
     Read,
+    Shortcut,
     Write,
     Watch,
 }
@@ -109,6 +76,9 @@ pub(crate) struct Middleware {
     auth_grace: AuthGrace,
     /// The response cache, enabled only for fleets.
     response_cache: OnceLock<TtlCache<String, Response<Body>>>,
+    failures: FailureReporter,
+    /// The resources of each API version for which a read was forbidden.
+    served: TtlCache<String, Vec<String>>,
 }
 
 /// Cooldown after an unsuccessful refresh, so that 1,000 rejected requests do not run the credential plugin 1,000
@@ -125,6 +95,7 @@ impl Middleware {
         request_timeout: Option<Duration>,
         invocation: Invocation,
         rebuild: Option<Rebuild>,
+        failures: FailureReporter,
     ) -> Arc<Self> {
         let mut headers = HeaderMap::new();
         let agent = concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"));
@@ -148,6 +119,8 @@ impl Middleware {
             limiter: ConcurrencyLimiter::new(),
             auth_grace: AuthGrace::default(),
             response_cache: OnceLock::new(),
+            failures,
+            served: TtlCache::default(),
         })
     }
 
@@ -159,6 +132,10 @@ impl Middleware {
             async move { middleware.call(mode, request).await }
         });
         kube::Client::new(service, namespace)
+    }
+
+    pub(crate) const fn failures(&self) -> &FailureLog {
+        self.failures.log()
     }
 
     pub(crate) fn valid_until(&self) -> Option<Timestamp> {
@@ -199,10 +176,33 @@ impl Middleware {
     ) -> Result<Response<Body>, BoxError> {
         let cache = self.response_cache.get().filter(|_| mode == ClientMode::Read);
         let Some((cache, key)) = cache.and_then(|cache| Some((cache, response_cache::cache_key(&request)?))) else {
-            return self.send_authenticated(mode, request).await;
+            return self.send_and_report(mode, request).await;
         };
         let ttl = response_cache::ttl(&request);
-        cache.get_or_load(key, ttl, response_cache::clone_cacheable, self.send_authenticated(mode, request)).await
+        cache.get_or_load(key, ttl, response_cache::clone_cacheable, self.send_and_report(mode, request)).await
+    }
+
+    async fn send_and_report(
+        self: &Arc<Self>,
+        mode: ClientMode,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, BoxError> {
+        let Some(target) = self.failures.target(mode, &request).map(Arc::new) else {
+            return self.send_authenticated(mode, request).await;
+        };
+        let optional = OptionalResource::read_by(&request);
+        request.extensions_mut().insert(Arc::clone(&target));
+
+        let mut outcome = self.send_authenticated(mode, request).await;
+        if outcome.as_ref().is_ok_and(|response| response.status() == StatusCode::FORBIDDEN)
+            && let Some(resource) = optional
+            && self.lacks(&resource).boxed().await
+        {
+            outcome = Ok(unserved::not_found()?);
+        }
+
+        self.failures.note_attempt(&target, &outcome, self.hooks.warning.as_ref());
+        outcome
     }
 
     /// Sends a request, refreshing credentials if they have expired or are rejected.
@@ -275,7 +275,7 @@ impl Middleware {
     async fn send_with_deadline(&self, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let summary = describe(&request);
         if is_stream(&request) {
-            return self.send(request, &summary).await;
+            return Ok(with_error_body(self.send(request, &summary).await?).await);
         }
         let Some(timeout) = self.request_timeout else {
             return self.send_with_retries(mode, request, None).await;
@@ -298,7 +298,8 @@ impl Middleware {
         deadline: Option<Instant>,
     ) -> Result<Response<Body>, BoxError> {
         let is_limited = !bypasses_limiter(&request);
-        let is_idempotent = mode == ClientMode::Read && (request.method() == Method::GET || is_review(&request));
+        let is_read_client = matches!(mode, ClientMode::Read | ClientMode::Shortcut);
+        let is_idempotent = is_read_client && (request.method() == Method::GET || is_review(&request));
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -315,6 +316,9 @@ impl Middleware {
             match retry {
                 // If the retry would pass the deadline, return the server's response rather than a timeout.
                 Some(next) if deadline.is_none_or(|deadline| Instant::now() + delay < deadline) => {
+                    if let Some(target) = next.extensions().get::<Arc<Target>>() {
+                        self.failures.note_attempt(target, &outcome, self.hooks.warning.as_ref());
+                    }
                     tokio::time::sleep(delay).await;
                     request = next;
                 }

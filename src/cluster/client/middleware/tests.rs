@@ -16,7 +16,8 @@ async fn an_unpolled_request_does_not_block_the_refresh() {
     let rebuild: Rebuild =
         Box::new(|| tokio::time::sleep(Duration::from_secs(2)).map(|()| Ok(client_responding_with(200))).boxed());
     let (server, proxy, client, timeout) = (String::new(), None, client_responding_with(401), None);
-    let middleware = Middleware::new(server, proxy, client, timeout, Invocation::default(), Some(rebuild));
+    let failures = FailureReporter::new(FailureLog::default(), None, String::new());
+    let middleware = Middleware::new(server, proxy, client, timeout, Invocation::default(), Some(rebuild), failures);
     let call = || Box::pin(middleware.call(ClientMode::Write, Request::new(Body::empty())));
     let mut first = call();
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut first).await.is_err(), "the refresh is in progress");
