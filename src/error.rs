@@ -176,11 +176,9 @@ impl CommandError {
     }
 
     /// The final JSON event. It includes the exit code, which wrappers may not propagate.
-    pub fn event(&self, at: Timestamp) -> String {
+    pub fn event(&self, at: Timestamp) -> serde_json::Value {
         let message = self.message();
-        let event =
-            json!({"at": at, "kind": "Error", "exitCode": self.exit(), "message": message, "hints": self.hints});
-        format!("{event}\n")
+        json!({"at": at, "kind": "Error", "exitCode": self.exit(), "message": message, "hints": self.hints})
     }
 
     /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters. `flags`

@@ -13,7 +13,8 @@ use crate::cli::ui::printer::document;
 use crate::cli::ui::progress;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::{
-    notice, print, print_wrapped, say, stderr_columns, stderr_size, stdout_columns, warn, write_stderr_verbatim,
+    notice, print, print_wrapped, say, say_not_read, stderr_columns, stderr_size, stdout_columns, warn,
+    write_stderr_verbatim,
 };
 use crate::cli::ui::terminal::Terminal;
 use crate::clock::{Clock, CorrectedClock};
@@ -21,9 +22,10 @@ use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
+use crate::cluster::resources::workloads;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
 use crate::core::record::journal::{Entry, Record};
 use crate::core::record::stored_text::policy_warnings;
@@ -230,16 +232,12 @@ impl Session {
     ) -> CommandResult<Vec<WorkloadRef>> {
         let (built_in, rollouts) = tokio::join!(
             self.cluster.list_workloads(namespace, selector),
-            self.cluster.list_rollouts(namespace, selector)
+            workloads::list(&self.connection.read, WorkloadKind::Rollout, namespace, selector)
         );
-        let mut workloads = built_in?;
-        match rollouts {
-            Ok(rollouts) => workloads.extend(rollouts),
-            Err(error) => self.warn(&[format!("Argo Rollouts are left out: {error}")]),
-        }
-
-        workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
-        Ok(workloads)
+        let mut all = built_in?;
+        all.extend(rollouts.unwrap_or_default());
+        all.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
+        Ok(all)
     }
 
     /// Fails if the workload does not exist.
@@ -339,6 +337,7 @@ impl Session {
     }
 
     pub fn screen<E: 'static>(&self, reporter: impl FnOnce(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
+        say_not_read();
         Screen::new(reporter(self.mode(), self.streams()), self.clock.clone()).embedded(self.is_embedded)
     }
 
@@ -369,6 +368,7 @@ impl Session {
             watching: false,
             is_wide: self.is_wide(),
             flags: self.connection_flags.clone(),
+            failures: self.connection.failures().clone(),
         }
     }
 }

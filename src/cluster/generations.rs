@@ -49,7 +49,7 @@ impl KubeCluster {
         let WorkloadRef { kind, namespace, .. } = workload;
         let list = async {
             let listed =
-                list_metadata(&self.read, *kind, Some(namespace), "", |meta| meta.uid.zip(meta.generation)).await;
+                list_metadata(&self.shortcut, *kind, Some(namespace), "", |meta| meta.uid.zip(meta.generation)).await;
             listed.ok().map(|listed| Arc::new(listed.into_iter().collect()))
         };
 

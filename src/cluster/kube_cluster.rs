@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
@@ -31,12 +31,12 @@ use super::error_class::ApiErrorClass;
 use super::errors;
 use super::generations::GenerationLists;
 use super::resize_mutation::find_mutation;
+use super::resources::limit_ranges;
 use super::resources::mutators::resize_mutators;
 use super::resources::nodes::NodeCapacityCache;
 use super::resources::preemptions;
 use super::resources::provider;
 use super::resources::workloads;
-use super::resources::{argo, limit_ranges};
 use super::service_client::{ServiceClient, ServiceInfo};
 use super::trial_room::TrialNamespaces;
 use super::wire::convert::{pod_view, resize_patch};
@@ -62,6 +62,7 @@ pub(crate) type SharedUsage = Result<Arc<UsageListing>, NoUsage>;
 #[derive(Clone)]
 pub struct KubeCluster {
     pub(super) read: kube::Client,
+    pub(super) shortcut: kube::Client,
     pub(super) write: kube::Client,
     watch: kube::Client,
     /// `read` lists workloads by itself.
@@ -96,6 +97,7 @@ impl KubeCluster {
     pub fn new(connection: &Connection, field_manager: &str) -> Self {
         Self {
             read: connection.read.clone(),
+            shortcut: connection.shortcut.clone(),
             write: connection.write.clone(),
             watch: connection.watch.clone(),
             is_snapshot: connection.is_snapshot,
@@ -133,7 +135,7 @@ impl KubeCluster {
 
     /// Enables shared informers for nodes and preemption events, for a fleet.
     pub fn enable_node_informer(&self, workload_count: usize) {
-        self.capacity.informer.get_or_init(|| NodeInformer::new(self.read.clone(), workload_count));
+        self.capacity.informer.get_or_init(|| NodeInformer::new(self.shortcut.clone(), workload_count));
     }
 
     /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
@@ -192,20 +194,9 @@ impl KubeCluster {
         selector: &str,
     ) -> Result<Vec<WorkloadRef>, ClusterError> {
         let kinds = WorkloadKind::ALL.into_iter().filter(|kind| kind.is_built_in() && kind.rolls_out_template());
-        Ok(try_join_all(kinds.map(|kind| workloads::list(&self.read, kind, namespace, selector))).await?.concat())
-    }
-
-    /// The Argo Rollouts that match a label selector. Empty if the CRD is not installed.
-    pub(crate) async fn list_rollouts(
-        &self,
-        namespace: Option<&str>,
-        selector: &str,
-    ) -> Result<Vec<WorkloadRef>, ClusterError> {
-        match workloads::list(&self.read, WorkloadKind::Rollout, namespace, selector).await {
-            // The server checks the permission before it looks for the kind.
-            Err(_) if argo::is_absent(&self.read).await => Ok(Vec::new()),
-            listed => listed,
-        }
+        // Every list ends, so that all that fail are named.
+        let lists = join_all(kinds.map(|kind| workloads::list(&self.read, kind, namespace, selector))).await;
+        Ok(lists.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
     }
 
     /// The combined `LimitRange`s of a namespace.

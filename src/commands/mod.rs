@@ -43,11 +43,12 @@ use crate::cli::environment::Invocation;
 use crate::cli::environment::Scope;
 use crate::cli::environment::{self, Environment, Stream};
 use crate::cli::session::Session;
-use crate::cli::ui::streams::{print, stderr_columns, write_stderr_verbatim};
+use crate::cli::ui::streams::{print, say_field, say_not_read, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::BranchArgs;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::format::json::add_failures;
 use crate::workflows::bare_names;
 use crate::workflows::recommendations::offline_source_scope;
 
@@ -255,14 +256,34 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
     let streams_events = cli.streams_events();
     let line = cli.command.can_be_continued().then(|| help::command_line::CommandLine::parse(&words).to_string());
     Scope::current().invocation.get_or_init(|| Invocation { flags: flags.clone(), line });
-    let exit = Box::pin(dispatch_with_pod_hints(cli, &words)).await.unwrap_or_else(|error| {
+    let result = Box::pin(dispatch_with_pod_hints(cli, &words)).await;
+    say_failures(&result);
+
+    let exit = result.unwrap_or_else(|error| {
         write_stderr_verbatim(&error.render(stderr_columns(), &flags));
         if streams_events {
-            let _ = print(&error.event(environment::current().now()));
+            let mut event = error.event(environment::current().now());
+            add_failures(&mut event, &Scope::current().failures);
+            let _ = print(&format!("{event}\n"));
         }
         error.exit()
     });
     exit.code()
+}
+
+/// Names the failed requests that may explain the result. The error of a request names that request itself.
+fn say_failures(result: &CommandResult) {
+    let is_explained = result
+        .as_ref()
+        .is_err_and(|error| error.is_forbidden() || matches!(error.kind, ErrorKind::Usage | ErrorKind::Unreachable));
+    if !is_explained {
+        say_not_read();
+    }
+
+    let has_succeeded = matches!(result, Ok(Exit::Done));
+    if let Some(message) = Scope::current().failures.failures().last_error.filter(|_| !has_succeeded) {
+        say_field("last error", &message);
+    }
 }
 
 /// Help and version go to stdout with exit code 0, usage errors to stderr with 2. A closed pipe is ignored.
@@ -330,7 +351,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::Persist(args) => Ok(persist::run(&args, &open("persist").await?).await?.exit()),
         Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?, Session::mode_of(&output)).await,
         Command::Job(args) => job::run(&args, open("job").await?).await,
-        Command::Export(args) => export::run(&args, &kube, &output).await,
+        Command::Export(args) => Box::pin(export::run(&args, &kube, &output)).await,
         Command::Commit(args) => Ok(Box::pin(commit::run(&args, &open("commit").await?)).await?.exit()),
         Command::Inject(args) => inject::run(&args, &kube, &output).await,
         Command::Demo(args) => Box::pin(demo::run(&args, &output)).await,

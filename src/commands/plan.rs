@@ -12,7 +12,7 @@ use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::recommendation::RecommendationArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{Session, shared_flags};
-use crate::cli::ui::streams::print;
+use crate::cli::ui::streams::{not_read_note, print};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::Hint;
 
@@ -144,7 +144,7 @@ fn print_markdown(
     let mut problems =
         Vec::from_iter(coverage.is_partial.then(|| "it leaves out a workload, a namespace or a context".into()));
     problems.extend(preview.stop_verdict.as_ref().map(Hint::from));
-    let warnings = [warnings, &preview.warnings()].concat();
+    let mut warnings = [warnings, &preview.warnings()].concat();
 
     let mut plans = Vec::new();
     for Planned { session, spec, report, item } in &preview.plans {
@@ -162,6 +162,7 @@ fn print_markdown(
         plans.push(PlannedRun { context, spec, report, start: item.member.start });
     }
     let flags = shared_flags(&clusters.sessions);
+    warnings.extend(not_read_note().map(Hint::from));
     let text = markdown(&coverage.reviews, &plans, &problems, &warnings, prices.prices().as_ref(), pools, &flags);
     print(&text)?;
     Ok(summary)

@@ -83,6 +83,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
         multi_workload_report(args, session, listed.items).await
     };
     let report = progress::during(session.mode(), "reading records", None, read).await?;
+    let report = Report { not_read: session.connection.failures().summary(), ..report };
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
         None if is_html => report::html(&report, &session.connection_flags)
@@ -235,7 +236,16 @@ fn build_report(
 ) -> Report {
     let prices = args.prices.prices();
     let context = session.connection.context.clone();
-    Report { generated_at: session.clock.now(), context, scope, prices, runs, unread, releases: Vec::new() }
+    Report {
+        generated_at: session.clock.now(),
+        context,
+        scope,
+        prices,
+        runs,
+        unread,
+        not_read: None,
+        releases: Vec::new(),
+    }
 }
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.

@@ -15,6 +15,7 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::text;
 use super::{Streams, plan, reporter};
 use crate::core::analysis::caveat::Remark;
+use crate::core::model::failed_requests::FailureLog;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::preflight::DryRunResult;
@@ -248,6 +249,7 @@ fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
 fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
     let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
     let streams = Streams {
+        failures: FailureLog::default(),
         stdout_columns: usize::MAX,
         said: crate::render::term::diagnostic::Said::default(),
         stdout: Box::new(stdout.clone()),

@@ -55,6 +55,7 @@ use self::term::diagnostic::Said;
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
+use crate::core::model::failed_requests::FailureLog;
 use crate::core::rollout::event::Event;
 
 /// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
@@ -90,6 +91,7 @@ pub struct Streams {
     pub is_wide: bool,
     /// The flags that suggested commands repeat.
     pub flags: ConnectionFlags,
+    pub failures: FailureLog,
 }
 
 /// The reporter of a run.
@@ -115,7 +117,7 @@ fn select_reporter<E, V, P, J, S>(
     streams: Streams,
     view: V,
     plain: impl FnOnce(Sink, ConnectionFlags) -> P,
-    json: impl Fn(Sink) -> J,
+    json: impl Fn(Sink, FailureLog) -> J,
     summary: impl FnOnce(Sink) -> S,
 ) -> Box<dyn Reporter<E>>
 where
@@ -128,12 +130,12 @@ where
     let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
     let output: Box<dyn Reporter<E>> = match mode.output {
         OutputFlag::Text => Box::new(summary(stdout)),
-        OutputFlag::Json => Box::new(json(stdout)),
+        OutputFlag::Json => Box::new(json(stdout, streams.failures.clone())),
     };
     let progress: Box<dyn Reporter<E>> = match mode.progress {
         Progress::Live => Box::new(Live::of(view, stderr, streams.size, mode.color_stderr)),
         Progress::Plain => Box::new(plain(stderr, streams.flags)),
-        Progress::Json => Box::new(json(stderr)),
+        Progress::Json => Box::new(json(stderr, streams.failures)),
         Progress::Quiet => return output,
     };
     Box::new(TeeReporter(progress, output))
@@ -186,7 +188,10 @@ mod tests {
     #[case("rolled_back", &event_fixtures::rolled_back())]
     fn json(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        event_fixtures::replay_events(script, &mut Json::new(Sink::new(Box::new(buffer.clone()))));
+        event_fixtures::replay_events(
+            script,
+            &mut Json::new(Sink::new(Box::new(buffer.clone())), FailureLog::default()),
+        );
         for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert!(value["at"].is_string() && value["kind"].is_string(), "{line}");
@@ -260,6 +265,7 @@ mod tests {
         let mode =
             Mode { progress: Progress::Plain, output: OutputFlag::Text, color_stdout: false, color_stderr: false };
         let streams = Streams {
+            failures: FailureLog::default(),
             stdout_columns: usize::MAX,
             said: Said::default(),
             stdout: Box::new(stdout.clone()),
@@ -280,6 +286,7 @@ mod tests {
         let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
         let mode = Mode { progress: Progress::Quiet, output: OutputFlag::Json, ..mode };
         let streams = Streams {
+            failures: FailureLog::default(),
             stdout_columns: usize::MAX,
             said: Said::default(),
             stdout: Box::new(stdout.clone()),
@@ -298,7 +305,7 @@ mod tests {
     #[test]
     fn no_notice_follows_the_json_result() {
         let buffer = SharedBuffer::default();
-        let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())));
+        let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())), FailureLog::default());
         let notice = Event::Notice { level: crate::core::base::level::Level::Info, message: "stopping".into() };
         let mut script = event_fixtures::rolled_back();
         script.emit(notice.clone());

@@ -19,12 +19,12 @@ const MAX_NAMES: usize = 10;
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let output: Option<Box<dyn Reporter<Event>>> = match mode.output {
         OutputFlag::Text => None,
-        OutputFlag::Json => Some(Box::new(Json::new(Sink::new(streams.stdout)))),
+        OutputFlag::Json => Some(Box::new(Json::new(Sink::new(streams.stdout), streams.failures.clone()))),
     };
     let stderr = Sink::new(streams.stderr);
     let progress: Option<Box<dyn Reporter<Event>>> = match mode.progress {
         Progress::Live | Progress::Plain => Some(Box::new(Plain { sink: stderr })),
-        Progress::Json => Some(Box::new(Json::new(stderr))),
+        Progress::Json => Some(Box::new(Json::new(stderr, streams.failures))),
         Progress::Quiet => None,
     };
     match (progress, output) {

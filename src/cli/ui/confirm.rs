@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use tokio::task::JoinHandle;
 
 use super::signals;
-use super::streams::{stderr_columns, write_stderr, write_stderr_verbatim};
+use super::streams::{say_not_read, stderr_columns, write_stderr, write_stderr_verbatim};
 use super::terminal::Terminal;
 use crate::cli::environment::{self, Stream};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -14,6 +14,7 @@ use crate::render::prompt::Prompt;
 /// Prompts for confirmation unless `--yes` was given, and fails without a terminal. If the user declines, says that
 /// nothing was changed and returns `false`.
 pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
+    say_not_read();
     Ok(yes || ask_or_exit(&prompt.into())? == PromptAnswer::Yes)
 }
 
@@ -35,6 +36,7 @@ pub(crate) enum PromptAnswer {
 }
 
 fn ask(prompt: &Prompt) -> CommandResult<PromptAnswer> {
+    say_not_read();
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));

@@ -3,8 +3,10 @@
 use std::borrow::Cow;
 
 use crate::cli::args::global::OutputFormat;
+use crate::cli::environment::Scope;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::format::document::Document;
+use crate::render::format::json::add_failures;
 use crate::render::format::jsonpath;
 use crate::render::term::text::{sanitize, sanitize_json};
 
@@ -14,15 +16,21 @@ pub(crate) fn document<'a, D: Into<Document<'a>>>(
     value: impl FnOnce() -> D,
 ) -> CommandResult<Option<String>> {
     match format {
-        OutputFormat::Json => Ok(Some(escaped_json(&value().into()))),
-        OutputFormat::Yaml => yaml(&value().into()).map(Some),
+        OutputFormat::Json => Ok(Some(escaped_json(&with_failures(value())))),
+        OutputFormat::Yaml => yaml(&with_failures(value())).map(Some),
         OutputFormat::JsonPath(template) => {
-            let text = jsonpath::print(template, &value().into().to_value());
+            let text = jsonpath::print(template, &with_failures(value()).to_value());
             text.map(|text| Some(escape_controls(&text)))
                 .map_err(|reason| CommandError::usage(format!("-o jsonpath: {reason}")))
         }
         _ => Ok(None),
     }
+}
+
+pub(crate) fn with_failures<'a>(value: impl Into<Document<'a>>) -> Document<'a> {
+    let mut document = value.into();
+    add_failures(&mut document.fields, &Scope::current().failures);
+    document
 }
 
 /// Escapes control characters, except the tabs and newlines that a template may add.

@@ -6,7 +6,9 @@ use super::progress;
 use crate::cli::environment::{self, Scope, Stream};
 use crate::core::model::suggestion::Hint;
 use crate::error::CommandResult;
+use crate::render::format::json::add_failures;
 use crate::render::term::diagnostic::{Diagnostic, Severity};
+use crate::render::term::style::Line;
 use crate::render::term::text::wrap_paragraphs;
 
 /// The minimum width for wrapping. A narrower terminal wraps the lines itself.
@@ -18,7 +20,28 @@ pub(crate) fn write_stderr_verbatim(text: &str) {
 }
 
 pub(crate) fn notice(message: &str) -> serde_json::Value {
-    serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message})
+    let mut line =
+        serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message});
+    add_failures(&mut line, &Scope::current().failures);
+    line
+}
+
+/// Names the reads that have failed since the last call.
+pub(crate) fn say_not_read() {
+    if let Some(reads) = Scope::current().failures.take_unreported() {
+        say_field("not read", &reads);
+    }
+}
+
+/// For a document that is read without the command's stderr.
+pub(crate) fn not_read_note() -> Option<String> {
+    Scope::current().failures.summary().map(|reads| format!("not read: {reads}"))
+}
+
+pub(crate) fn say_field(label: &str, text: &str) {
+    let label = format!("{label}   ");
+    let line = Line::from(format!("{label}{text}")).sanitized();
+    write_stderr_verbatim(&(line.wrap_indented(label.len(), stderr_columns(), false) + "\n"));
 }
 
 /// Writes warnings and notes to stderr. What the command has already said is left out.

@@ -31,15 +31,6 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     Ok(Some(with_status(base_view, rollout.status.unwrap_or_default(), sets)))
 }
 
-/// Whether the cluster is known not to have the CRD.
-pub(crate) async fn is_absent(client: &Client) -> bool {
-    let kind = WorkloadKind::Rollout;
-    match client.list_api_group_resources(kind.api_version()).await {
-        Ok(served) => served.resources.iter().all(|resource| resource.name != kind.plural()),
-        Err(error) => matches!(error, kube::Error::Api(status) if status.code == 404),
-    }
-}
-
 /// Converts an item of a list. `deployments` may have the template of its `workloadRef`.
 pub(super) fn listed_rollout(
     object: Value,

@@ -19,7 +19,7 @@ use crate::cli::args::selection::SelectionArgs;
 use crate::cli::args::workload::namespace_of;
 use crate::cli::session::{CONCURRENT_READS, Session, show};
 use crate::cli::ui::progress;
-use crate::cli::ui::streams::{inform, print, stderr_columns, write_stderr_verbatim};
+use crate::cli::ui::streams::{inform, not_read_note, print, stderr_columns, write_stderr_verbatim};
 use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::usage::{UsageTarget, WorkloadUsage};
@@ -166,7 +166,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         return Ok(Exit::Done);
     }
     if session.output.output == OutputFormat::Markdown {
-        print(&recommend::markdown(view))?;
+        print(&recommend::markdown(view, not_read_note()))?;
         return Ok(Exit::Done);
     }
     let text = |wide, columns| {

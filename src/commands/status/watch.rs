@@ -44,6 +44,7 @@ pub(crate) async fn watch_workload(session: &Session, workload: WorkloadView) ->
 
 /// One change of a workload, in any format other than a table.
 fn format_change(format: &OutputFormat, workload: &WorkloadRef, document: Document<'_>) -> CommandResult<String> {
+    let document = printer::with_failures(document);
     Ok(match format {
         OutputFormat::Name => super::name_line(workload),
         OutputFormat::Json => sanitize_json(&document.to_compact_json()).into_owned(),

@@ -192,6 +192,7 @@ fn result_line(result: &RunResult) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::model::failed_requests::FailureLog;
     use crate::render::event_fixtures::SharedBuffer;
     use crate::render::term::diagnostic::Said;
 
@@ -200,6 +201,7 @@ mod tests {
         let (output, shared) = (SharedBuffer::default(), SharedNotes::default());
         for context in ["eu", "eu", "us"] {
             let streams = Streams {
+                failures: FailureLog::default(),
                 stdout_columns: usize::MAX,
                 said: Said::default(),
                 stdout: Box::new(io::sink()),

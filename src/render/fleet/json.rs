@@ -5,19 +5,22 @@ use std::io;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::core::model::failed_requests::FailureLog;
 use crate::core::rollout::fleet::{FleetEvent, FleetMember};
 use crate::render::Reporter;
+use crate::render::format::json::add_failures;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub(crate) struct Json {
     sink: Sink,
+    failures: FailureLog,
     members: Vec<FleetMember>,
 }
 
 impl Json {
-    pub(crate) fn new(sink: Sink) -> Self {
-        Self { sink, members: Vec::new() }
+    pub(crate) fn new(sink: Sink, failures: FailureLog) -> Self {
+        Self { sink, failures, members: Vec::new() }
     }
 
     fn event_json(&mut self, event: &FleetEvent) -> Value {
@@ -40,6 +43,7 @@ impl Json {
             FleetEvent::Total(total) => {
                 let mut line = serde_json::to_value(total).unwrap_or_default();
                 line["kind"] = "FleetResult".into();
+                add_failures(&mut line, &self.failures);
                 line
             }
         }

@@ -4,9 +4,11 @@ use std::io;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::core::eviction;
 use crate::core::eviction::respond;
+use crate::core::model::failed_requests::{FailureLog, Failures};
 use crate::core::rollout;
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;
@@ -51,6 +53,7 @@ impl JsonEvent for respond::event::Event {
 /// Writes every event in full, with terminal control characters escaped.
 pub(crate) struct Json {
     sink: Sink,
+    failures: FailureLog,
     /// Scripts read the result from the last line, so it waits for the notices of the cleanup, such as a signal's.
     held_result: Option<String>,
     /// The stream has ended with its result, so a signal has nothing left to stop.
@@ -58,8 +61,8 @@ pub(crate) struct Json {
 }
 
 impl Json {
-    pub(crate) fn new(sink: Sink) -> Self {
-        Self { sink, held_result: None, is_complete: false }
+    pub(crate) fn new(sink: Sink, failures: FailureLog) -> Self {
+        Self { sink, failures, held_result: None, is_complete: false }
     }
 
     fn release_result(&mut self) {
@@ -75,12 +78,21 @@ impl Drop for Json {
     }
 }
 
+/// Adds `notRead` and `lastError` to the object of a result, if there is something to report.
+pub(crate) fn add_failures(result: &mut Value, log: &FailureLog) {
+    if let (Value::Object(fields), Value::Object(failures)) = (result, json!(log.failures())) {
+        fields.extend(failures);
+    }
+}
+
 /// An event with the time it was observed.
 #[derive(Serialize)]
 struct Line<'a, E> {
     at: Timestamp,
     #[serde(flatten)]
     event: &'a E,
+    #[serde(flatten)]
+    failures: Failures,
 }
 
 impl<E: JsonEvent> Reporter<E> for Json {
@@ -90,7 +102,9 @@ impl<E: JsonEvent> Reporter<E> for Json {
         } else if self.is_complete {
             return;
         }
-        let mut line = serde_json::to_string(&Line { at, event }).expect("an event has string keys and finite numbers");
+        let failures = if event.is_result() { self.failures.failures() } else { Failures::default() };
+        let mut line =
+            serde_json::to_string(&Line { at, event, failures }).expect("an event has string keys and finite numbers");
         line.push('\n');
         let line = text::sanitize_json(&line);
         if event.is_result() {

@@ -6,9 +6,10 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::pools::Pools;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
-pub(crate) fn markdown(view: &RecommendView) -> String {
+pub(crate) fn markdown(view: &RecommendView, not_read: Option<String>) -> String {
     let context = view.flags.only_context();
     let mut risks = Section::list("Risks");
+    risks.add("In total", not_read);
     let mut untested = Section::list("Without a canary");
     untested.add("In total", totals::without_canary(view));
     let mut evictable = Section::list("Evictable above the new request");

@@ -104,7 +104,7 @@ fn a_flag_comes_with_the_workloads_in_which_it_frees_something() {
     ];
     assert_eq!(rule["nextStep"], "--lower-limits would free 1500m CPU in a/web, b/db, a/api");
     assert_eq!(rule["commands"], json!(commands));
-    for output in [text(&view, false, 80), markdown(&view)] {
+    for output in [text(&view, false, 80), markdown(&view, None)] {
         assert!(commands.iter().all(|command| output.contains(command)), "{output}");
     }
 }

@@ -72,6 +72,7 @@ impl Page {
     fn new(report: &Report, format: Format, flags: &ConnectionFlags) -> Self {
         let totals = report.totals();
         let figures = [Figure::cpu(&totals.change), Figure::memory(&totals.change)];
+        let not_read = report.not_read.as_ref().map(|reads| format!("Not read: {}", format.quote(reads)));
         let unread = report.unread.iter().map(|(workload, error)| {
             let (name, namespace) = (format.quote(&workload.to_string()), format.quote(&workload.namespace));
             format!("{name} in {namespace}: {}", format.quote(error))
@@ -101,7 +102,7 @@ impl Page {
             cost_change: cost_change(report.prices.as_ref(), &totals.change),
             changed_workloads: plural(totals.changed, "workload"),
             pods: totals.change.pods,
-            notes: notes(report, &totals),
+            notes: notes(report, &totals).into_iter().chain(not_read).collect(),
             unreadable_workloads: unread.collect(),
         }
     }

@@ -133,6 +133,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
         scope,
         prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: Some("EUR".to_owned()) }),
         runs: vec![RunReport::of(inputs, None, record_fixtures::at(builder.now)).unwrap()],
+        not_read: None,
         unread: vec![(workload, name.to_owned())],
     }
 }

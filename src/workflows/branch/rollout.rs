@@ -9,7 +9,7 @@ use super::{BranchReader, Survey};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::session::{Session, read_concurrently};
-use crate::cli::ui::streams::{notice, print, stdout_columns};
+use crate::cli::ui::streams::{not_read_note, notice, print, stdout_columns};
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::record::journal::GIT_ORIGIN;
@@ -73,7 +73,16 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
         Ok(specs) => Ok(Resolved { specs, review: Some(review) }),
         Err(error) => {
             if is_markdown {
-                print(&markdown(&[review], &[], &[error.message()], &[], None, None, &session.connection_flags))?;
+                let warnings = not_read_note().map(Hint::from);
+                print(&markdown(
+                    &[review],
+                    &[],
+                    &[error.message()],
+                    warnings.as_slice(),
+                    None,
+                    None,
+                    &session.connection_flags,
+                ))?;
             } else if rollout.dry_run != DryRun::None {
                 print_review(session, &review, None)?;
             }

@@ -33,6 +33,8 @@ pub(crate) struct Report {
     pub runs: Vec<RunReport>,
     /// Workloads whose record is unreadable, with the reason.
     pub unread: Vec<(WorkloadRef, String)>,
+    /// The summary of the failed reads.
+    pub not_read: Option<String>,
     /// With `--verify`. They are in no total.
     pub releases: Vec<ReleaseReport>,
 }

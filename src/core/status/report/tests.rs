@@ -192,6 +192,7 @@ fn report(runs: Vec<RunReport>) -> Report {
         scope: ReportScope::AllNamespaces,
         prices: None,
         runs,
+        not_read: None,
         unread: Vec::new(),
     }
 }
