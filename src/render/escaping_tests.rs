@@ -114,6 +114,7 @@ fn poison_reason(reason: &mut WaitReason, payload: &str) {
         WaitReason::Resizing { pod, message, .. }
         | WaitReason::Deferred { pod, message, .. }
         | WaitReason::Restoring { pod, message, .. } => (*pod, *message) = (payload.into(), payload.into()),
+        WaitReason::PatchRetry { pod, message } => (*pod, *message) = (payload.into(), payload.into()),
         WaitReason::Readiness { pod, .. }
         | WaitReason::Boosted { pod, .. }
         | WaitReason::Settling { pod }

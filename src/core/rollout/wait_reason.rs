@@ -37,6 +37,8 @@ impl WaitingOn {
 pub enum WaitReason {
     /// Pods are being resized; `pod` has been in flight the longest.
     Resizing { pods: usize, pod: Box<str>, state: &'static str, message: String },
+    /// The API server has answered the patch with an error.
+    PatchRetry { pod: Box<str>, message: Box<str> },
     /// The kubelet deferred the resize until the node has capacity.
     Deferred { pods: usize, pod: Box<str>, message: String },
     /// At target and not ready.
@@ -113,6 +115,7 @@ impl WaitReason {
         matches!(
             self,
             Self::Resizing { .. }
+                | Self::PatchRetry { .. }
                 | Self::Deferred { .. }
                 | Self::Readiness { .. }
                 | Self::Boosted { .. }
@@ -132,6 +135,7 @@ impl WaitReason {
     pub(crate) fn ends_when(&self) -> &'static str {
         match self {
             Self::Resizing { .. } => "pod status shows the new values or --resize-timeout expires",
+            Self::PatchRetry { .. } => "a retry succeeds or --resize-timeout expires",
             Self::Deferred { .. } => "the node has capacity or --deferred-timeout expires",
             Self::Readiness { .. } => "the readiness probes pass or --resize-timeout expires",
             Self::Boosted { .. } => "the boost is reverted or --resize-timeout expires",
@@ -172,6 +176,7 @@ impl fmt::Display for WaitReason {
             Self::Resizing { pods, pod, state, message } => {
                 write!(f, "the node to resize {pod}{}{}", and_more(*pods), state_suffix(state, message))
             }
+            Self::PatchRetry { pod, message } => write!(f, "the API server to accept the patch of {pod} ({message})"),
             Self::Deferred { pods, pod, message } => {
                 let message = shorten_capacity_error(message);
                 write!(f, "node capacity for {pod}{}{}", and_more(*pods), paren_suffix(&message))

@@ -36,6 +36,7 @@
 //! | `hasDefaultPause`, and `effect` of a pod | 0.11.0 | every step pauses |
 //! | `crashLooping` of a run, and of a pod | 0.11.0, 0.12.0 | a pod that was ready fails a raise if a new process fails |
 //! | `mayCauseKills` | 0.12.0 | after an OOM kill at the new limit, all pods get the raise |
+//! | `message` of the cause `NotSent` | 0.12.0 | the error is not known |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

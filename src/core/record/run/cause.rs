@@ -61,6 +61,8 @@ pub enum Cause {
         pod: Box<str>,
         #[serde(with = "duration_text")]
         waited: Duration,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        message: Option<Box<str>>,
     },
     /// The container's actual resources still differ from those that the kubelet allocated.
     Diverged { pod: Box<str>, message: String },
@@ -268,8 +270,9 @@ impl fmt::Display for Cause {
             Self::ResizeTimeout { pod, state, waited } => {
                 write!(f, "pod {pod}: not at target after {}, still {state}", format_wait(waited))
             }
-            Self::NotSent { pod, waited } => {
-                write!(f, "pod {pod}: the patch could not be applied within {}", format_wait(waited))
+            Self::NotSent { pod, waited, message } => {
+                write!(f, "pod {pod}: the patch could not be applied within {}", format_wait(waited))?;
+                message.iter().try_for_each(|message| write!(f, ": {message}"))
             }
             Self::Diverged { pod, message } => write!(f, "pod {pod}: the node applied different values: {message}"),
             Self::NotReady { pod, waited } => {

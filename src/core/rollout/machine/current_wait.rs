@@ -106,6 +106,12 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     let (pod, name) = (rollout.pods.get(uid)?, rollout.run.pods.get(uid)?.name.clone());
     let pods = rollout.counts.awaited;
     let policy = &rollout.run.started.policy;
+    if let Some(message) = pod.patch_error.clone() {
+        let until = pod.attempt_started.map(|started| started + policy.resize_timeout);
+        let since = pod.attempt_started.unwrap_or(*since);
+        return Some(observation.waiting_on(WaitReason::PatchRetry { pod: name, message }, since, until));
+    }
+
     let (state, message) = pod.state_and_message()?;
     let is_blocked_by_pdb = blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
     let is_blocked = state == PodState::Chosen && (blockers.by_unavailable || is_blocked_by_pdb);

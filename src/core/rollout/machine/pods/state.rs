@@ -35,6 +35,8 @@ pub(crate) struct TrackedRunPod {
     pub starting_ready_since: Option<ConnectedInstant>,
     /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,
+    /// Why its last patch has failed, if that is retried.
+    pub patch_error: Option<Box<str>>,
     /// Set if this process requested its eviction.
     pub eviction: Option<RequestedEviction>,
     /// This run's resize restarts one of its containers.
@@ -189,6 +191,7 @@ impl TrackedRunPod {
             attempt_started: None,
             starting_ready_since: None,
             lost_patch_until: None,
+            patch_error: None,
             eviction: None,
             needs_restart: false,
             unavailable: false,
@@ -330,12 +333,23 @@ impl TrackedRunPod {
         Some((self.state()?, message))
     }
 
+    /// The error of its last patch, as the end of a sentence.
+    pub(crate) fn patch_error_suffix(&self) -> String {
+        self.patch_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default()
+    }
+
     /// Handles the response to its patch. The next reconcile evaluates the result.
     pub(crate) fn handle_response(&mut self, name: &str, response: &ResizePatchResult, now: ConnectedInstant) {
         let PodProgress::PatchSent { tries, goal_changed } = self.progress else { return };
         if matches!(response, ResizePatchResult::Lost { .. }) {
             self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
         }
+        self.patch_error =
+            if let ResizePatchResult::Retryable { message } | ResizePatchResult::Lost { message } = response {
+                Some(message.as_str().into())
+            } else {
+                None
+            };
         self.mutated |= matches!(response, ResizePatchResult::Mutated { .. });
         // The kubelet gets the whole resize timeout, however long the failed attempts took.
         if tries > 0 && matches!(response, ResizePatchResult::Accepted) {

@@ -137,7 +137,8 @@ impl PodReconciler<'_> {
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
             && deadlines.has_elapsed(attempt_started, policy.resize_timeout)
         {
-            let cause = Cause::NotSent { pod: name, waited: self.now.since(attempt_started) };
+            let cause =
+                Cause::NotSent { pod: name, waited: self.now.since(attempt_started), message: pod.patch_error.clone() };
             return PodTransition::failed(PodState::Chosen, cause);
         }
         if let PodProgress::Resizing(state) = &pod.progress {
@@ -266,7 +267,9 @@ impl PodReconciler<'_> {
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
             && deadlines.has_elapsed(attempt_started, policy.resize_timeout)
         {
-            return PodTransition::AbandonRestore("the patch could not be applied".into());
+            return PodTransition::AbandonRestore(
+                format!("the patch could not be applied{}", pod.patch_error_suffix()).into(),
+            );
         }
         // The patch stays in place for the kubelet's return.
         if matches!(pod.progress, PodProgress::Resizing(_)) && view.is_node_unready {
