@@ -44,6 +44,8 @@ pub struct Permission {
     /// Empty for the resource itself.
     pub subresource: &'static str,
     pub verb: &'static str,
+    /// The only object that it is for.
+    pub name: Option<&'static str>,
     /// Whether a namespaced Role can grant it.
     pub namespaced: bool,
     /// Whether the feature fails without it. Otherwise the feature degrades.
@@ -72,7 +74,8 @@ impl Permission {
 impl fmt::Display for Permission {
     /// `patch pods/resize` or `get deployments.apps`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.verb, self.target())
+        write!(f, "{} {}", self.verb, self.target())?;
+        self.name.iter().try_for_each(|name| write!(f, " {name}"))
     }
 }
 
@@ -81,17 +84,18 @@ struct PermissionRule {
     /// The resource as kubectl names it: `RESOURCE[.GROUP][/SUBRESOURCE]`.
     target: &'static str,
     verbs: &'static [&'static str],
+    name: Option<&'static str>,
     namespaced: bool,
     required: bool,
     why: &'static str,
 }
 
 const fn required(target: &'static str, verbs: &'static [&'static str], why: &'static str) -> PermissionRule {
-    PermissionRule { target, verbs, namespaced: true, required: true, why }
+    PermissionRule { target, verbs, name: None, namespaced: true, required: true, why }
 }
 
 const fn optional(target: &'static str, verbs: &'static [&'static str], why: &'static str) -> PermissionRule {
-    PermissionRule { target, verbs, namespaced: true, required: false, why }
+    PermissionRule { target, verbs, name: None, namespaced: true, required: false, why }
 }
 
 impl PermissionRule {
@@ -99,11 +103,16 @@ impl PermissionRule {
         Self { namespaced: false, ..self }
     }
 
+    /// For one object of another namespace, or of the cluster.
+    const fn only(self, name: &'static str) -> Self {
+        Self { name: Some(name), ..self.cluster_wide() }
+    }
+
     fn permissions(&self) -> impl Iterator<Item = Permission> {
-        let Self { target, verbs, namespaced, required, why } = *self;
+        let Self { target, verbs, name, namespaced, required, why } = *self;
         let (resource, subresource) = target.split_once('/').unwrap_or((target, ""));
         let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
-        verbs.iter().map(move |verb| Permission { group, resource, subresource, verb, namespaced, required, why })
+        verbs.iter().map(move |verb| Permission { group, resource, subresource, verb, name, namespaced, required, why })
     }
 }
 
@@ -150,9 +159,13 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("jobs.batch", LIST, "select workloads by namespace or label"),
     optional("pods.metrics.k8s.io", LIST, "show the current usage in status and plans"),
     optional("cronjobs.batch", &["get", "list"], "recommend and commit values for CronJobs"),
+    optional("evictionrequests.lifecycle.k8s.io", LIST, "show pending evictions in status"),
+    optional("evictions.lifecycle.k8s.io", LIST, "show pending evictions in status"),
     optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
     optional("configmaps", &["watch"], "share one watch across a fleet"),
     optional("namespaces", LIST, "name the namespaces that -A may not read").cluster_wide(),
+    optional("namespaces", &["get"], "tell this cluster from others in .kapr.yaml").only("kube-system"),
+    optional("configmaps", &["get"], "detect the cluster autoscaler").only("cluster-autoscaler-status"),
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
     optional("pods", LIST, "compute free node capacity and predict preemptions").cluster_wide(),
     optional("events", LIST, "detect pods preempted by a resize").cluster_wide(),
@@ -174,6 +187,8 @@ const ANALYZE: &[PermissionRule] = &[
     required("pods/portforward", &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
+const SUGGEST_SURGE: &str = "check whether --surge would avoid a downtime";
+
 const EVICT: &[PermissionRule] = &[
     required("pods", READ, "watch evicted pods terminate"),
     required("pods/eviction", &["create"], "evict pods"),
@@ -183,6 +198,19 @@ const EVICT: &[PermissionRule] = &[
     optional("statefulsets.apps", &["get"], "read the desired replica count"),
     optional("daemonsets.apps", &["get"], "read the desired replica count"),
     optional("jobs.batch", &["get"], "check whether an eviction would fail a Job"),
+    optional("rollouts.argoproj.io", &["get"], "read the desired replica count"),
+    optional("controllerrevisions.apps", LIST, "find the values that a replacement gets"),
+    optional("configmaps", &["get", "list"], "warn that a replacement would lose the values of a run"),
+    optional("leases.coordination.k8s.io", &["get"], "warn that a run is in progress"),
+    optional("limitranges", LIST, "find the values that a replacement gets"),
+    optional("namespaces", &["get"], "warn that a replacement would be below kapr.dev/min"),
+    optional("pods.metrics.k8s.io", LIST, "warn that a replacement's limit would be below the usage"),
+    optional("resourcequotas", LIST, "warn that a quota may reject a replacement"),
+    optional("persistentvolumeclaims", &["get"], SUGGEST_SURGE),
+    optional("services", LIST, SUGGEST_SURGE),
+    optional("networkpolicies.networking.k8s.io", LIST, SUGGEST_SURGE),
+    optional("daemonsets.apps", LIST, SUGGEST_SURGE),
+    optional("replicationcontrollers", LIST, SUGGEST_SURGE),
     optional(
         "evictionrequests.lifecycle.k8s.io",
         &["get", "list", "watch", "create", "patch", "delete"],
@@ -306,6 +334,7 @@ fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessR
         resource: Some(permission.resource.to_owned()),
         subresource: Some(permission.subresource.to_owned()).filter(|name| !name.is_empty()),
         verb: Some(permission.verb.to_owned()),
+        name: permission.name.map(str::to_owned),
         namespace: permission.namespaced.then(|| namespace.to_owned()),
         ..ResourceAttributes::default()
     };
@@ -394,7 +423,7 @@ const VERB_ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patc
 /// Formats RBAC rules, grouping resources that have the same verbs.
 fn rules(permissions: &[Permission]) -> String {
     let mut verbs_by_resource: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
-    for permission in permissions {
+    for permission in permissions.iter().filter(|permission| permission.name.is_none()) {
         let verb_index = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
         verbs_by_resource.entry((permission.group, permission.resource_path())).or_default().insert(verb_index);
     }
@@ -408,7 +437,15 @@ fn rules(permissions: &[Permission]) -> String {
         let (resources, verbs) = (list(&resources), list(&verbs));
         format!("- apiGroups: [{group:?}]\n  resources: [{resources}]\n  verbs: [{verbs}]\n")
     };
-    resources_by_verbs.into_iter().map(rule).collect::<Vec<_>>().concat()
+    resources_by_verbs.into_iter().map(rule).chain(permissions.iter().filter_map(rule_for_one_object)).collect()
+}
+
+fn rule_for_one_object(permission: &Permission) -> Option<String> {
+    let Permission { group, resource, verb, name, .. } = permission;
+    let name = (*name)?;
+    Some(format!(
+        "- apiGroups: [{group:?}]\n  resources: [{resource:?}]\n  resourceNames: [{name:?}]\n  verbs: [{verb:?}]\n"
+    ))
 }
 
 fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> String {
