@@ -133,16 +133,8 @@ impl CommandError {
 
     /// Whether the user may not read or write something.
     pub(crate) fn is_forbidden(&self) -> bool {
-        self.forbidden_operation().is_some()
-    }
-
-    /// For example `cannot list pods`.
-    pub(crate) fn forbidden_operation(&self) -> Option<&str> {
-        match (self.error.downcast_ref(), self.error.downcast_ref()) {
-            (Some(ClusterError::Forbidden { operation, .. }), _)
-            | (_, Some(StoreError::Forbidden { operation, .. })) => Some(operation),
-            _ => None,
-        }
+        matches!(self.error.downcast_ref(), Some(ClusterError::Forbidden { .. }))
+            || matches!(self.error.downcast_ref(), Some(StoreError::Forbidden { .. }))
     }
 
     /// Tells the workload that the message names from one of the same name elsewhere.

@@ -50,7 +50,7 @@ fn json(session: &Session, workload: &WorkloadRef, list: &DenyList) -> Value {
 async fn list_all(args: &SelectionArgs, session: &Session) -> CommandResult {
     let session = &session.snapshot();
     let Listed { items, unread } = records(session, args.all_namespaces).await?;
-    let mut is_partial = unread.report(session);
+    let mut is_partial = !unread.is_empty();
     session.start_pod_informers(items.iter().map(|(owner, _)| &owner.workload));
 
     let reads = items.into_iter().map(async |(owner, stored)| {

@@ -89,7 +89,7 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
 /// Lists every run in the selected namespaces. An unreadable record only causes a warning.
 async fn list_all_runs(session: &Session, all_namespaces: bool) -> CommandResult {
     let listed = list_records(session, all_namespaces).await?;
-    let is_partial = listed.unread.report(session);
+    let is_partial = !listed.unread.is_empty();
     let (now, mut records, mut runs) = (session.clock.now(), BTreeMap::new(), Vec::new());
     for StatusRow { workload, record, holder, .. } in listed.items {
         match record {

@@ -79,7 +79,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
             return workload_report(args, session, &reference).await;
         }
         let listed = list_records(session, args.selection.all_namespaces).await?;
-        is_partial = listed.unread.report(session);
+        is_partial = !listed.unread.is_empty();
         multi_workload_report(args, session, listed.items).await
     };
     let report = progress::during(session.mode(), "reading records", None, read).await?;

@@ -21,8 +21,7 @@ use crate::core::preflight::runtime::{
     postgres_cluster_of,
 };
 use crate::core::recommend::{
-    Candidate, Constraints, NodeFill, NoteKind, Options, SkipReason, WorkloadRecommendation, is_short_lived,
-    requests_of,
+    Candidate, Constraints, NodeFill, Options, SkipReason, WorkloadRecommendation, is_short_lived, requests_of,
 };
 use crate::core::record::journal::Record;
 use crate::core::record::standing::timeline::has_recent_cut;
@@ -59,7 +58,7 @@ impl OtherPods {
 }
 
 impl PreflightRunner<'_> {
-    /// The workload with its pods and HPAs, and a note if the HPAs cannot be read or cannot scale.
+    /// The workload with its pods and HPAs, and a note if the HPAs cannot scale.
     pub async fn candidate(&self, reference: &WorkloadRef) -> Result<(Candidate, Option<String>), PreflightFailure> {
         let workload = self.workload(reference).await?;
         let (pods, hpas) =
@@ -70,13 +69,8 @@ impl PreflightRunner<'_> {
                 self.cluster.manifest(reference).await?.and_then(|text| serde_json::from_str::<Value>(&text).ok());
             candidate.pod_template = manifest.map(|mut manifest| manifest["spec"]["template"].take());
         }
-        let note = match hpas {
-            Ok(hpas) => {
-                candidate.add_hpas(hpas);
-                candidate.missing_requests.first().map(|missing| format!("{missing}; add that request first"))
-            }
-            Err(error) => Some(format!("not checked: {error}")),
-        };
+        candidate.add_hpas(hpas.unwrap_or_default());
+        let note = candidate.missing_requests.first().map(|missing| format!("{missing}; add that request first"));
         Ok((candidate, note))
     }
 
@@ -190,7 +184,6 @@ impl PreflightRunner<'_> {
             }
             record => record?,
         };
-        let mut unread = Vec::from_iter(limit_ranges.as_ref().err().map(ToString::to_string));
         let (limit_ranges, server_minor) = (limit_ranges.unwrap_or_default(), self.version.minor);
         let constraints = Constraints {
             options,
@@ -203,20 +196,16 @@ impl PreflightRunner<'_> {
             now: usage.period.end,
         };
         let mut draft = candidate.recommend(usage, &constraints);
-        if draft.depends_on_manifests() {
-            match self.manifests(candidate).await {
-                Ok(manifests) => {
-                    let heaps = &self.heaps(candidate, &manifests, &mut unread).await;
-                    let memory_volumes = &manifests.iter().flat_map(memory_volume_sizes).collect::<Vec<_>>();
-                    draft = candidate.recommend(usage, &Constraints { heaps, memory_volumes, ..constraints });
-                }
-                Err(error) => unread.push(format!("heap settings and memory-backed volumes: {error}")),
-            }
+        if draft.depends_on_manifests()
+            && let Ok(manifests) = self.manifests(candidate).await
+        {
+            let heaps = &self.heaps(candidate, &manifests).await;
+            let memory_volumes = &manifests.iter().flat_map(memory_volume_sizes).collect::<Vec<_>>();
+            draft = candidate.recommend(usage, &Constraints { heaps, memory_volumes, ..constraints });
         }
         if let Some(spec) = draft.run_spec() {
             draft = draft.verified(candidate, &self.check(&spec, PreflightDepth::Recommendation).await?, &spec);
         }
-        draft.notes.extend(unread.iter().map(|error| NoteKind::Warning.note(format!("not checked: {error}"))));
         Ok(draft)
     }
 
@@ -242,18 +231,16 @@ impl PreflightRunner<'_> {
         Ok(pods.into_iter().flatten().chain(candidate.pod_template.clone()).collect())
     }
 
-    /// The heap settings by container. Adds what cannot be read to `unread`.
-    async fn heaps(&self, candidate: &Candidate, manifests: &[Value], unread: &mut Vec<String>) -> Vec<(String, Heap)> {
+    /// The heap settings by container.
+    async fn heaps(&self, candidate: &Candidate, manifests: &[Value]) -> Vec<(String, Heap)> {
         let names = manifests.iter().flat_map(containers_of).flat_map(config_map_names).collect();
         let maps = pod_config::config_maps(&self.connection.read, &candidate.subject.namespace, names).await;
         let mut heaps = manifests.iter().flat_map(|manifest| configured_heaps(manifest, &maps)).collect::<Vec<_>>();
 
-        if let Some(owner) = manifests.iter().find_map(postgres_cluster_of) {
-            match operators::custom_resource(&self.connection.read, &owner).await {
-                Ok(cluster) => heaps.extend(postgres_cluster_heap(&cluster)),
-                Err(_) => unread
-                    .push(format!("shared_buffers, below which the operator rejects a request: cannot get {owner}")),
-            }
+        if let Some(owner) = manifests.iter().find_map(postgres_cluster_of)
+            && let Ok(cluster) = operators::custom_resource(&self.connection.read, &owner).await
+        {
+            heaps.extend(postgres_cluster_heap(&cluster));
         }
         heaps
     }

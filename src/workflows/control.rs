@@ -70,11 +70,11 @@ impl ControlRequest<'_> {
         }
         if args.all {
             let unfinished = recorded(args, session, |record| record.active().is_some()).await?;
-            return Ok(without_values(unfinished.items, unfinished.unread.report(session)));
+            return Ok(without_values(unfinished.items, !unfinished.unread.is_empty()));
         }
         if args.filename.is_empty() {
             let listed = workloads(args, session).await?;
-            return Ok(without_values(listed.items, listed.unread.report(session)));
+            return Ok(without_values(listed.items, !listed.unread.is_empty()));
         }
 
         let source = SourceArgs { validates_containers: true, ..SourceArgs::of(args) };

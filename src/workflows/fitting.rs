@@ -58,7 +58,7 @@ pub(crate) async fn fit_to_workload(
     let limit_range = capping_range(session, &reference.namespace, options.caps_to_limit_range).await;
     let hpas = keda::autoscalers(&session.connection.read, reference).await.map_err(|error| error.to_string());
     let namespace = namespaces::annotations(&session.connection.read, &reference.namespace).await;
-    let mut notices = Vec::from_iter(namespace.as_ref().err().map(|error| format!("not checked: {error}").into()));
+    let mut notices = Vec::new();
     let settings = workload
         .annotations
         .clone()

@@ -22,11 +22,10 @@ pub(crate) struct CustomResource {
     workloads: Vec<Value>,
 }
 
-/// The `CronJob`s of a namespace. None, with a warning, if they cannot be listed.
+/// The `CronJob`s of a namespace. None if they cannot be listed.
 pub(crate) async fn cron_jobs_in(session: &Session, namespace: &str) -> Vec<WorkloadRef> {
     let listed = cron_jobs(&session.connection.read, Some(namespace), "").await;
     listed
-        .inspect_err(|error| session.warn(&[format!("CronJobs are left out: {error}")]))
         .unwrap_or_default()
         .into_iter()
         .map(|job| WorkloadRef { kind: WorkloadKind::CronJob, namespace: job.namespace, name: job.name })

@@ -76,7 +76,7 @@ impl SourceArgs {
         loaded.items = self.restrict(loaded.items)?;
         let Some(session) = session else { return Ok(loaded) };
 
-        loaded.is_partial |= matched.unread.report(session);
+        loaded.is_partial |= !matched.unread.is_empty();
         if let Some(selector) = &self.selection.selector {
             // A file names its own namespaces.
             let in_files = loaded.items.iter().filter(|_| has_files).map(|one| &one.recommendation.workload.namespace);
@@ -289,7 +289,7 @@ impl SourceArgs {
         session: &Session,
     ) -> CommandResult<Loaded<LoadedRecommendation>> {
         let OwnVpas { listed, mut unusable } = vpas::load_own(&self.selection, chosen, session).await?;
-        let is_partial = listed.unread.report(session);
+        let is_partial = !listed.unread.is_empty();
 
         let needs_all = self.strict || !self.selection.names().is_empty();
         let fatal = if unusable.is_empty() || !(needs_all || listed.items.is_empty()) {

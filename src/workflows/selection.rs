@@ -1,9 +1,9 @@
 //! Turns names, `-l`, `--all`, `-n` and `-A` into workloads. `recommendations` and `branch` add what `-f` and `--from` name.
 //!
-//! `-A` first asks for the whole cluster. If the user may not list that, it asks for each namespace, and names those
-//! that are not checked.
+//! `-A` first asks for the whole cluster. If the user may not list that, it asks for each namespace, which replaces
+//! the failed list if the user may list the namespaces.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures::stream::{StreamExt as _, iter};
 
@@ -14,16 +14,13 @@ use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::discovery::namespace_exists;
 use crate::cluster::resources::namespaces;
-use crate::core::base::name_list::name_list;
+use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::record::journal::Record;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::store::{ListedRecord, Store as _};
-
-/// The most namespaces that one warning names.
-const MAX_NAMESPACES: usize = 20;
 
 /// What could be read.
 pub(crate) struct Listed<T> {
@@ -34,39 +31,28 @@ pub(crate) struct Listed<T> {
 /// The part of a selection that could not be read.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Unread {
-    /// Each with the reason.
-    pub namespaces: BTreeMap<String, String>,
+    pub namespaces: BTreeSet<String>,
     /// The user may not list the namespaces, so there may be more.
     pub has_unknown_namespaces: bool,
+    /// The lists of the whole cluster that were forbidden.
+    pub denied: BTreeSet<Read>,
 }
 
 impl Unread {
-    /// Names what is not checked, and returns whether there is any.
-    pub(crate) fn report(&self, session: &Session) -> bool {
-        let mut by_reason = BTreeMap::<&str, Vec<&str>>::new();
-        for (namespace, reason) in &self.namespaces {
-            by_reason.entry(reason).or_default().push(namespace);
-        }
-
-        for (reason, names) in by_reason {
-            let noun = if names.len() == 1 { "namespace" } else { "namespaces" };
-            session.warn(&[format!("not checked: {noun} {}: {reason}", name_list(&names, MAX_NAMESPACES))]);
-        }
-        if self.has_unknown_namespaces {
-            session.warn(&["not checked: any other namespace: you may not list the namespaces"]);
-        }
-        !self.is_empty()
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         !self.has_unknown_namespaces && self.namespaces.is_empty()
     }
 
-    /// For an error that [`CommandError::is_forbidden`]. The server's message names the namespace, so equal causes would
-    /// not share a line.
-    pub(crate) fn add(&mut self, namespace: &str, error: &CommandError) {
-        let operation = error.forbidden_operation().unwrap_or_default();
-        self.namespaces.entry(namespace.to_owned()).or_insert_with(|| format!("{operation}: no permission"));
+    /// Keeps only these namespaces, also in the list of what was not read, because no other one matters.
+    pub(crate) fn restrict_to(&mut self, names: &BTreeSet<String>, session: &Session) {
+        let is_irrelevant = |read: &Read| match read.namespace() {
+            Some(name) => self.namespaces.contains(name) && !names.contains(name),
+            None => self.denied.contains(read),
+        };
+        session.connection.failures().forget(is_irrelevant);
+
+        self.namespaces.retain(|name| names.contains(name));
+        self.has_unknown_namespaces = false;
     }
 }
 
@@ -111,6 +97,8 @@ pub(crate) async fn list_with_candidates<T>(
     list: impl AsyncFn(Option<&str>) -> CommandResult<Vec<T>>,
 ) -> CommandResult<Listed<T>> {
     let own = &session.connection.namespace;
+    let log = session.connection.failures();
+    let earlier = log.reads();
     let denial = match Box::pin(list((!all_namespaces).then_some(own))).await {
         Err(error) if all_namespaces && error.is_forbidden() => error,
         listed => return listed.map(Listed::whole),
@@ -119,13 +107,19 @@ pub(crate) async fn list_with_candidates<T>(
     let known = namespaces::list(&session.connection.read).await?;
     let mut listed = Listed::whole(Vec::new());
     listed.unread.has_unknown_namespaces = known.is_none();
+    listed.unread.denied =
+        log.reads().difference(&earlier).filter(|read| read.namespace().is_none()).cloned().collect();
+    if known.is_some() {
+        log.forget(|read| listed.unread.denied.contains(read));
+    }
+
     let mut names = candidates().await?;
     names.extend(known.unwrap_or_else(|| vec![own.clone()]));
 
     let results = iter(&names).map(|name| Box::pin(list(Some(name)))).buffered(CONCURRENT_READS);
     for (name, result) in names.iter().zip(results.collect::<Vec<_>>().await) {
         match result {
-            Err(error) if error.is_forbidden() => listed.unread.add(name, &error),
+            Err(error) if error.is_forbidden() => drop(listed.unread.namespaces.insert(name.clone())),
             result => listed.items.extend(result?),
         }
     }
@@ -150,7 +144,7 @@ pub(crate) async fn workloads_with_candidates(
     let list = async |namespace: Option<&str>| matching(args, session, namespace).await;
     let listed = list_with_candidates(session, args.all_namespaces, candidates, list).await?;
     if listed.items.is_empty() && args.selector.is_some() {
-        return Err(if listed.unread.report(session) { none_readable() } else { no_match(args, session) });
+        return Err(if listed.unread.is_empty() { no_match(args, session) } else { none_readable() });
     }
     Ok(listed)
 }

@@ -122,8 +122,7 @@ impl WorkloadState {
         values: &ContainerResources,
         source: &ContainerResources,
     ) {
-        let unread = self.pods_error.as_ref().map(|error| format!("pod health was not rechecked: {error}"));
-        self.warn(unread.or_else(|| recheck::describe(&self.unhealthy)));
+        self.warn(recheck::describe(&self.unhealthy));
         self.warn(self.hazard_warnings(session, values, source, Wanted::ALL, &self.unhealthy).await);
     }
 

@@ -61,7 +61,7 @@ async fn the_list_leads_from_trouble_to_unused_requests() {
 }
 
 #[rstest]
-#[case::no_metrics("metrics.k8s.io", "pods", 0, "you may not list pods.metrics.k8s.io")]
+#[case::no_metrics("metrics.k8s.io", "pods", 0, "not read   pods.metrics.k8s.io (forbidden)")]
 #[case::no_records("", "configmaps", 7, "deployment/redis")]
 #[case::only_records("", "pods", 0, "no runs are recorded")]
 #[tokio::test(start_paused = true)]

@@ -219,7 +219,7 @@ async fn a_namespace_that_may_not_be_read_is_named(#[case] line: &str) {
     shop.forbid_other_namespaces();
 
     let screen = shop.screen(&format!("{line} -A"), 8).await;
-    assert!(screen.lines().any(|line| line.contains("not checked: namespace") && line.contains("pay")), "{screen}");
+    assert!(screen.lines().any(|line| line.starts_with("not read")) && screen.contains("pay"), "{screen}");
     assert_eq!(shop.start(line).finish().await.0, 0);
 }
 

@@ -33,8 +33,10 @@ pub(crate) struct Inventory {
     pub workloads: BTreeMap<String, ListedWorkload>,
     /// Those of none of the workloads.
     pub other_pods: Vec<ListedPod>,
-    /// The lists that have failed.
-    pub gaps: Vec<ClusterError>,
+    /// The first list of workloads that has failed, apart from those that many roles lack.
+    pub error: Option<ClusterError>,
+    /// The user may not list the Jobs or the `CronJob`s.
+    pub lacks_jobs: bool,
     pub no_usage: Option<NoUsage>,
     pub reports: ReportListing,
 }
@@ -55,6 +57,13 @@ pub(crate) struct ListedPod {
 struct ReplicaSets {
     by_owner: BTreeMap<String, Vec<ReplicaSetInfo>>,
     without_owner: Vec<WorkloadView>,
+}
+
+/// See the fields of [`Inventory`].
+struct Workloads {
+    views: Vec<WorkloadView>,
+    error: Option<ClusterError>,
+    lacks_jobs: bool,
 }
 
 struct Lister<'a> {
@@ -86,12 +95,11 @@ impl KubeCluster {
     ) -> Result<Inventory, ClusterError> {
         let api = namespace.map_or_else(|| PodsApi::all_namespaces(&self.read), |name| PodsApi::new(&self.read, name));
         let lister = Lister { client: &self.read, namespace, selector };
-        let mut gaps = Vec::new();
-        let (reports, usage, pods, views) = tokio::join!(
+        let (reports, usage, pods, Workloads { views, error, lacks_jobs }) = tokio::join!(
             Box::pin(ReportListing::read(&self.read, namespace)),
             UsageListing::read(&self.write, namespace, ""),
             list_pods(&api, "", &self.interner, listed_pod),
-            Box::pin(lister.workloads(&mut gaps)),
+            Box::pin(lister.workloads()),
         );
 
         let mut pods = pods?.pods;
@@ -108,7 +116,8 @@ impl KubeCluster {
             let pods = pods.map(|pod| pod.view).collect();
             workloads.insert(view.uid.clone(), ListedWorkload { view, pods, jobs: Vec::new() });
         }
-        Ok(Inventory { workloads, other_pods: by_owner.into_values().flatten().collect(), gaps, no_usage, reports })
+        let other_pods = by_owner.into_values().flatten().collect();
+        Ok(Inventory { workloads, other_pods, error, lacks_jobs, no_usage, reports })
     }
 
     /// A `CronJob` with the pods of its Jobs. Any other workload stays as it is.
@@ -164,38 +173,53 @@ impl Inventory {
     }
 }
 
+impl ReplicaSets {
+    fn with_owners(mut self, deployments: Vec<WorkloadView>, rollouts: Vec<Value>) -> Vec<WorkloadView> {
+        let mut views = Vec::new();
+        for rollout in rollouts {
+            let own = self.by_owner.remove(rollout["metadata"]["uid"].as_str().unwrap_or_default()).unwrap_or_default();
+            views.extend(listed_rollout(rollout, own, &deployments));
+        }
+        for view in deployments {
+            let own = self.by_owner.remove(&view.uid).unwrap_or_default();
+            views.push(with_replica_sets(view, own));
+        }
+
+        views.extend(self.without_owner);
+        views
+    }
+}
+
 impl Lister<'_> {
-    async fn workloads(&self, gaps: &mut Vec<ClusterError>) -> Vec<WorkloadView> {
-        let (deployments, stateful_sets, daemon_sets, jobs, rollouts, sets, mut revisions) = tokio::join!(
+    async fn workloads(&self) -> Workloads {
+        let (deployments, stateful_sets, daemon_sets, jobs, cron_jobs, rollouts, sets, mut revisions) = tokio::join!(
             self.views(WorkloadKind::Deployment),
             self.views(WorkloadKind::StatefulSet),
             self.views(WorkloadKind::DaemonSet),
-            Box::pin(self.jobs()),
+            self.views(WorkloadKind::Job),
+            self.objects(WorkloadKind::CronJob),
             self.objects(WorkloadKind::Rollout),
             self.replica_sets(),
             self.revisions(),
         );
-        // Many roles lack these two. Their pods still count among the others.
-        let mut views = or_gap(unless_forbidden(jobs), gaps);
-        let rollouts = or_gap(unless_forbidden(rollouts), gaps);
-        let deployments = or_gap(deployments, gaps);
+        let jobs = Box::pin(self.with_cron_jobs(jobs, cron_jobs.as_deref().unwrap_or_default())).await;
 
-        for view in or_gap(stateful_sets, gaps).into_iter().chain(or_gap(daemon_sets, gaps)) {
+        // Many roles lack these three. Their pods still count among the others.
+        let optional = [jobs.as_ref().err(), cron_jobs.as_ref().err(), rollouts.as_ref().err()].into_iter().flatten();
+        let unexpected = optional.filter(|error| !matches!(error, ClusterError::Forbidden { .. }));
+        let required = [&deployments, &stateful_sets, &daemon_sets].into_iter().filter_map(|list| list.as_ref().err());
+        let error = unexpected.chain(required).chain(sets.as_ref().err()).next().cloned();
+        let lacks_jobs = jobs.is_err() || cron_jobs.is_err();
+
+        let mut views = jobs.unwrap_or_default();
+        for view in [stateful_sets, daemon_sets].into_iter().flatten().flatten() {
             let own = revisions.as_mut().map(|all| all.remove(&view.uid).unwrap_or_default());
             views.push(with_revisions(view, own));
         }
-
-        let Some(ReplicaSets { mut by_owner, without_owner }) = or_gap(sets.map(Some), gaps) else { return views };
-        for rollout in rollouts {
-            let own = by_owner.remove(rollout["metadata"]["uid"].as_str().unwrap_or_default()).unwrap_or_default();
-            views.extend(listed_rollout(rollout, own, &deployments));
+        if let Ok(sets) = sets {
+            views.extend(sets.with_owners(deployments.unwrap_or_default(), rollouts.unwrap_or_default()));
         }
-        for view in deployments {
-            let own = by_owner.remove(&view.uid).unwrap_or_default();
-            views.push(with_replica_sets(view, own));
-        }
-        views.extend(without_owner);
-        views
+        Workloads { views, error, lacks_jobs }
     }
 
     async fn views(&self, kind: WorkloadKind) -> Result<Vec<WorkloadView>, ClusterError> {
@@ -205,11 +229,15 @@ impl Lister<'_> {
         listed.map(|()| views).map_err(|error| list_error(kind, &error))
     }
 
-    /// With the `CronJob`s. The Jobs of a selected one need not have its labels.
-    async fn jobs(&self) -> Result<Vec<WorkloadView>, ClusterError> {
-        let (jobs, cron_jobs) = tokio::join!(self.views(WorkloadKind::Job), self.objects(WorkloadKind::CronJob));
+    /// The Jobs of a selected `CronJob` need not have its labels.
+    async fn with_cron_jobs(
+        &self,
+        jobs: Result<Vec<WorkloadView>, ClusterError>,
+        cron_jobs: &[Value],
+    ) -> Result<Vec<WorkloadView>, ClusterError> {
         let mut views = jobs?;
-        let cron_jobs = unless_forbidden(cron_jobs)?.iter().filter_map(cron_job_view).collect::<Vec<_>>();
+        let cron_jobs = cron_jobs.iter().filter_map(cron_job_view).collect::<Vec<_>>();
+
         if !self.selector.is_empty() && !cron_jobs.is_empty() {
             let all = Lister { selector: "", ..*self }.views(WorkloadKind::Job).await?;
             let is_selected = |job: &WorkloadView| cron_jobs.iter().any(|owner| cron_job_of(job) == Some(&owner.uid));
@@ -263,12 +291,4 @@ impl Lister<'_> {
 fn cron_job_view(object: &Value) -> Option<WorkloadView> {
     let [namespace, name] = ["namespace", "name"].map(|field| object["metadata"][field].as_str().map(str::to_owned));
     view_of_json(&WorkloadRef { kind: WorkloadKind::CronJob, namespace: namespace?, name: name? }, object).ok()
-}
-
-fn or_gap<T: Default>(listed: Result<T, ClusterError>, gaps: &mut Vec<ClusterError>) -> T {
-    listed.map_err(|error| gaps.push(error)).unwrap_or_default()
-}
-
-fn unless_forbidden<T: Default>(listed: Result<T, ClusterError>) -> Result<T, ClusterError> {
-    if matches!(listed, Err(ClusterError::Forbidden { .. })) { Ok(T::default()) } else { listed }
 }

@@ -34,8 +34,6 @@ const PROBES: [(&str, Probe); 3] =
 pub(crate) struct ReportListing {
     warnings: Arc<Warnings>,
     hpas: Hpas,
-    /// Sentences about what could not be read.
-    pub gaps: Arc<[String]>,
 }
 
 #[derive(Default)]
@@ -65,13 +63,8 @@ impl KubeCluster {
 impl ReportListing {
     pub(crate) async fn read(client: &Client, namespace: Option<&str>) -> Self {
         let mut warnings = Warnings::default();
-        let (events, hpas) =
-            tokio::join!(read_warnings(client, namespace, &mut warnings), read_hpas(client, namespace));
-
-        let of_events = events.err().map(|error| format!("causes and blocked Jobs may be missing: {error}"));
-        let of_hpas = hpas.as_ref().err().map(|error| format!("HPAs are not checked: {error}"));
-        let gaps = of_events.into_iter().chain(of_hpas).collect();
-        Self { warnings: Arc::new(warnings), hpas: hpas.unwrap_or_default(), gaps }
+        let (_, hpas) = tokio::join!(read_warnings(client, namespace, &mut warnings), read_hpas(client, namespace));
+        Self { warnings: Arc::new(warnings), hpas: hpas.unwrap_or_default() }
     }
 
     pub(crate) fn of(&self, workload: &WorkloadRef) -> Reports {
@@ -79,7 +72,6 @@ impl ReportListing {
             warnings: self.warnings.clone(),
             hpa: self.hpas.saturated.get(workload).cloned(),
             utilization_hpas: self.hpas.on_utilization.get(workload).cloned().unwrap_or_default(),
-            gaps: self.gaps.clone(),
             ..Reports::default()
         }
     }

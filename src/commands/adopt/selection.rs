@@ -126,7 +126,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
         let mut reach = DeployReach::default();
         let Listed { items: mut workloads, unread } =
             Box::pin(listed(args, session, sessions.len() > 1, &mut reach)).await?;
-        selection.is_partial |= unread.report(session);
+        selection.is_partial |= !unread.is_empty();
         reach.namespaces.extend(workloads.iter().map(|workload| workload.namespace.clone()));
         reach.all_namespaces = args.selection.all_namespaces;
         if !reach.all_namespaces {

@@ -71,9 +71,10 @@ impl Chooser<'_> {
         let Some((change, live)) = reverted.workloads.get(&present.reference).zip(present.workload.as_ref()) else {
             return Ok(Choice::Nothing(None));
         };
-        let health = Health::of(live, &present.pods, &present.record, self.session.clock.now());
+        let mut health = Health::of(live, &present.pods, &present.record, self.session.clock.now());
+        health.is_unwell |= present.pods_error.is_some();
         let revert = change.values.revert(&health);
-        self.name_what_stays(&present.reference, &revert, &reverted.range);
+        self.name_what_stays(present, &revert, &reverted.range);
         if revert.is_empty() {
             let is_undone = revert == Revert::default();
             let reason =
@@ -127,7 +128,8 @@ impl Chooser<'_> {
         )]);
     }
 
-    fn name_what_stays(&self, workload: &WorkloadRef, revert: &Revert, range: &CommitRange) {
+    fn name_what_stays(&self, present: &WorkloadState, revert: &Revert, range: &CommitRange) {
+        let workload = &present.reference;
         let name = workload_label(workload);
         if !revert.changed_since.is_empty() {
             self.session
@@ -135,11 +137,9 @@ impl Chooser<'_> {
         }
         if !revert.kept.is_empty() {
             let flags = format!(" --revert {range}{}", self.session.connection_flags.checkout());
+            let state = if present.pods_error.is_some() { "could not be read, and may be" } else { "are unready or" };
             self.session.warn(&[hint![
-                format!(
-                    "{name}: the increase of {} stays, because its pods are unready or in trouble; ",
-                    list(&revert.kept)
-                ),
+                format!("{name}: the increase of {} stays, because its pods {state} in trouble; ", list(&revert.kept)),
                 "to take it back once they are well, on a new branch: ",
                 command("commit", workload).with_flags(&flags)
             ]]);

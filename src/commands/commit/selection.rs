@@ -64,7 +64,7 @@ pub(super) async fn select(args: &CommitArgs, session: &Session) -> CommandResul
     }
 
     let records = list_records(session, args.selection.all_namespaces).await?;
-    let is_partial = records.unread.report(session);
+    let is_partial = !records.unread.is_empty();
     let mut records = records.items;
     if args.selection.is_git() {
         records.extend(without_record(args, session, &records).await);
@@ -95,10 +95,6 @@ fn placed(args: &CommitArgs, workload: &WorkloadRef, error: CommandError) -> Com
 async fn without_record(args: &CommitArgs, session: &Session, recorded: &[StatusRow]) -> Vec<StatusRow> {
     let namespace = (!args.selection.all_namespaces).then_some(session.connection.namespace.as_str());
     let listed = session.list_workloads(namespace, "").await;
-    let listed =
-        listed.inspect_err(|error| session.warn(&[format!("not checked: workloads without a run: {}", error.error)]));
-
-    // The survey of the branch reports CronJobs that cannot be listed.
     let cron_jobs = workloads::list(&session.connection.read, WorkloadKind::CronJob, namespace, "").await;
     let all = listed.unwrap_or_default().into_iter().chain(cron_jobs.unwrap_or_default());
 

@@ -96,7 +96,7 @@ impl Selection {
         let read = async |namespace: Option<&str>| Ok(vec![Self::read_in(args, session, namespace).await?]);
         let Listed { items, unread } = list_selected(&args.selection, session, read).await?;
         let mut selection = items.into_iter().reduce(Self::joined).unwrap_or_default();
-        selection.is_partial = unread.report(session);
+        selection.is_partial = !unread.is_empty();
 
         if selection.candidates.is_empty() && selection.short_lived_pods == 0 {
             return Err(none_found(args, (!all_namespaces).then_some(&session.connection.namespace)));
@@ -149,13 +149,9 @@ impl Selection {
         let reads = iter(&names).map(|name| namespaces::annotations(&session.connection.read, name));
         let results = reads.buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
         for (name, result) in names.iter().zip(results) {
-            match result {
-                Ok(annotations) => {
-                    for candidate in self.candidates.iter_mut().filter(|one| one.subject.namespace == *name) {
-                        candidate.annotations = candidate.annotations.clone().or(&annotations);
-                    }
-                }
-                Err(error) => self.notes.push(format!("not checked: {error}")),
+            let annotations = result.unwrap_or_default();
+            for candidate in self.candidates.iter_mut().filter(|one| one.subject.namespace == *name) {
+                candidate.annotations = candidate.annotations.clone().or(&annotations);
             }
         }
     }

@@ -6,9 +6,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::session::Session;
-use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
-use crate::cluster::ClusterError;
 use crate::cluster::eviction::nodes::{detached_pods, pods_in};
 use crate::cluster::eviction::owners;
 use crate::core::base::exit::Exit;
@@ -32,13 +30,7 @@ pub(super) struct DetachedPod {
 
 /// Those of a namespace, or of all.
 pub(super) async fn list(session: &Session, namespace: Option<&str>) -> Vec<DetachedPod> {
-    let pods = detached_pods(&session.connection.read, namespace).await.unwrap_or_else(|error| {
-        // The list has its own warning for pods that it may not read.
-        if !matches!(error, ClusterError::Forbidden { .. }) {
-            warn(&[format!("detached pods are not shown: {error}")]);
-        }
-        Vec::new()
-    });
+    let pods = detached_pods(&session.connection.read, namespace).await.unwrap_or_default();
 
     let mut neighbors = BTreeMap::new();
     let mut detached = Vec::new();

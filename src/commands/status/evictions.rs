@@ -3,7 +3,6 @@
 use serde_json::json;
 
 use crate::cli::session::Session;
-use crate::cli::ui::streams::warn;
 use crate::clock::Clock as _;
 use crate::cluster::eviction::pending::read;
 use crate::core::eviction::pending::{PendingEviction, pending};
@@ -18,10 +17,7 @@ pub(super) async fn list(session: &Session, namespace: Option<&str>) -> Vec<Pend
     if session.version.minor < LIFECYCLE_SINCE_MINOR {
         return Vec::new();
     }
-    let objects = read(&session.connection.read, namespace).await.unwrap_or_else(|error| {
-        warn(&[format!("pending evictions are not shown: {error}")]);
-        Vec::new()
-    });
+    let objects = read(&session.connection.read, namespace).await.unwrap_or_default();
     objects.into_iter().flat_map(|objects| pending(objects, session.clock.now())).collect()
 }
 

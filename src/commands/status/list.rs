@@ -14,7 +14,6 @@ use crate::cli::session::{Session, show};
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{print, warn};
 use crate::clock::Clock as _;
-use crate::cluster::ClusterError;
 use crate::cluster::resources::inventory::{Inventory, ListedWorkload};
 use crate::core::base::exit::Exit;
 use crate::core::eviction::pending::PendingEviction;
@@ -105,7 +104,7 @@ impl Listing {
         };
         let Listed { items, unread } = list_selected(&args.selection, session, read).await?;
 
-        let mut all = Self { is_partial: unread.report(session), ..Self::default() };
+        let mut all = Self { is_partial: !unread.is_empty(), ..Self::default() };
         for mut listing in items {
             match listing.failure.take() {
                 Some(error) if all.failure.is_some() => warn(&[format!("{:#}", error.error)]),
@@ -160,7 +159,7 @@ impl Listing {
             let overview = overview(args, session, &inventory, &mut listing.runs, &names).await?;
             if args.exits_on_trouble() {
                 listing.has_trouble = overview.in_trouble().next().is_some() || !overview.others_in_trouble.is_empty();
-                listing.is_partial = !inventory.gaps.is_empty() || overview.has_failed_query;
+                listing.is_partial = inventory.error.is_some() || inventory.lacks_jobs || overview.has_failed_query;
             }
             listing.overview = Some(overview).filter(|_| !has_only_runs);
         }
@@ -243,20 +242,12 @@ async fn read_inventory(
 ) -> CommandResult<Option<Inventory>> {
     let selector = args.selection.selector.as_deref();
     let error = match session.cluster.inventory(namespace, selector.unwrap_or_default(), session.clock.now()).await {
-        Ok(mut inventory) if !inventory.gaps.is_empty() && (inventory.workloads.is_empty() || selector.is_some()) => {
-            inventory.gaps.remove(0)
-        }
+        Ok(Inventory { error: Some(error), workloads, .. }) if workloads.is_empty() || selector.is_some() => error,
         Ok(inventory) => return Ok(Some(inventory)),
         Err(error) => error,
     };
 
-    if selector.is_some() || args.exits_on_trouble() {
-        return Err(error.into());
-    }
-    if !matches!(error, ClusterError::Forbidden { .. }) {
-        warn(&[format!("the workloads are not shown: {error}")]);
-    }
-    Ok(None)
+    if selector.is_some() || args.exits_on_trouble() { Err(error.into()) } else { Ok(None) }
 }
 
 async fn overview(
@@ -309,9 +300,7 @@ async fn overview(
         overview.others_in_trouble.extend(is_in_trouble.then(|| format!("{}/{}", pod.namespace, pod.view.name)));
     }
 
-    overview.notes.extend(inventory.gaps.iter().map(|error| format!("the list is incomplete: {error}")));
-    overview.notes.extend(inventory.no_usage.as_ref().map(ToString::to_string));
-    overview.notes.extend(inventory.reports.gaps.iter().cloned());
+    overview.notes.extend(inventory.no_usage.iter().filter(|reason| !reason.is_failed_read()).map(ToString::to_string));
     overview.notes.extend(throttling.gap.or(throttling.memory_gap));
     Ok(overview)
 }

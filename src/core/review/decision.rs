@@ -35,6 +35,8 @@ pub(crate) enum Untested {
     /// The workload is scaled to zero.
     NoPods(ContainerResources),
     NotResizable(ResourceChange),
+    /// Its kind could not be listed.
+    Unlisted(ResourceChange),
     /// An owner is to sync this revision, which the clone lacks.
     UnknownRevision(String),
     /// Only other fields of the pod template change.
@@ -88,6 +90,7 @@ impl Untested {
             Self::NotInPlace { .. } => "NotInPlace",
             Self::NoPods(_) => "NoPods",
             Self::NotResizable(_) => "NotResizable",
+            Self::Unlisted(_) => "Unlisted",
             Self::UnknownRevision(_) => "UnknownRevision",
             Self::OtherFields => "OtherFields",
             Self::RemovedWorkload => "RemovedWorkload",
@@ -105,6 +108,7 @@ impl fmt::Display for Untested {
             Self::NotInPlace { values, obstacle } => write!(f, "{}: {obstacle}", format_values(values)),
             Self::NoPods(values) => write!(f, "{}: it is scaled to zero", format_values(values)),
             Self::NotResizable(change) => write!(f, "{change}, which kapr cannot resize"),
+            Self::Unlisted(change) => write!(f, "{change}, and its kind could not be listed"),
             Self::UnknownRevision(name) => write!(f, "revision {name} is not checked, because this clone lacks it"),
             Self::OtherFields => f.write_str("its template changes, but no request or limit"),
             Self::RemovedWorkload => f.write_str("the branch removes it"),

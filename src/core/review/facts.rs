@@ -183,7 +183,7 @@ impl BranchFacts<'_> {
             Untested::NotRunning(values) | Untested::NoPods(values) | Untested::NotInPlace { values, .. } => {
                 !lowered(values, [&self.branch.base]).is_empty()
             }
-            Untested::NotResizable(change) => change.is_cut(),
+            Untested::NotResizable(change) | Untested::Unlisted(change) => change.is_cut(),
             Untested::UnknownRevision(_) => true,
             Untested::OtherFields | Untested::RemovedWorkload => false,
         }

@@ -174,8 +174,17 @@ impl Review {
 
     /// For an object whose only changes of resources are these. `None` if there are none.
     pub(crate) fn not_resizable(changes: &[ResourceChange]) -> Option<Self> {
-        let untested = changes.iter().cloned().map(Untested::NotResizable).collect::<Vec<_>>();
-        let untested_cut = changes.iter().find(|change| change.is_cut()).cloned().map(Untested::NotResizable);
+        Self::untested(changes, Untested::NotResizable)
+    }
+
+    /// The same, for an object that may be selected.
+    pub(crate) fn unlisted(changes: &[ResourceChange]) -> Option<Self> {
+        Self::untested(changes, Untested::Unlisted)
+    }
+
+    fn untested(changes: &[ResourceChange], reason: fn(ResourceChange) -> Untested) -> Option<Self> {
+        let untested = changes.iter().cloned().map(reason).collect::<Vec<_>>();
+        let untested_cut = changes.iter().find(|change| change.is_cut()).cloned().map(reason);
         let review = Self::new(Decision::CannotBeTested(untested.first()?.clone()));
         Some(Self { untested, untested_cut, ..review })
     }

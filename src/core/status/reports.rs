@@ -24,8 +24,6 @@ pub struct Reports {
     pub(crate) is_verified: bool,
     /// By container, with `--verify`.
     pub(crate) memory: BTreeMap<String, RecentMemory>,
-    /// Sentences about what could not be read.
-    pub(crate) gaps: Arc<[String]>,
 }
 
 /// What the Warning events say, by the UID of their object. It is empty if the user may not list them.

@@ -22,9 +22,7 @@ impl PreflightRunner<'_> {
         let target = spec.recommendation.containers();
         let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
         let current = replicas.clone().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
-        if matches!(depth, PreflightDepth::Recommendation | PreflightDepth::Review)
-            || lowered(target, &current).is_empty()
-        {
+        if depth == PreflightDepth::Recommendation || lowered(target, &current).is_empty() {
             return Ok(CurrentUsage::default());
         }
 

@@ -121,11 +121,8 @@ pub(super) fn table(status: &Status, wide: bool, now: Timestamp, page: &mut Page
     let more = if is_grouped { "; -o wide lists each pod" } else { "" };
     let used = if has_usage { "used/" } else { "" };
     page.line(&format!("CPU and MEMORY are {used}request/limit{more}"));
-    if let Some(reason) = &status.no_usage {
+    if let Some(reason) = status.no_usage.as_ref().filter(|reason| !reason.is_failed_read()) {
         page.line(&text::sanitize(&reason.to_string()));
-    }
-    for gap in status.reports.gaps.iter() {
-        page.line(&text::sanitize(gap));
     }
 }
 

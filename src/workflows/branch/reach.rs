@@ -122,7 +122,6 @@ async fn workloads_of_cluster(session: &Session) -> CommandResult<Vec<WorkloadRe
     let list = async |namespace: Option<&str>| session.list_workloads(namespace, "").await;
     let listed = Box::pin(list_in_scope(session, true, list)).await;
     let Some(listed) = unless_stopped(session, "other namespaces", listed)? else { return Ok(Vec::new()) };
-    listed.unread.report(session);
     Ok(listed.items)
 }
 

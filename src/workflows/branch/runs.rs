@@ -25,7 +25,7 @@ use crate::repository::git::Git;
 use crate::store::{ListedRecord, Store as _};
 use crate::workflows::branch::revert::MergeRevert;
 use crate::workflows::live_source::read_sources_ahead;
-use crate::workflows::selection::{Listed, Unread, list_selected, list_with_candidates, workloads};
+use crate::workflows::selection::{Listed, list_selected, list_with_candidates, workloads};
 use crate::workflows::validated_values::WorkloadState;
 
 pub(crate) struct Cuts {
@@ -62,7 +62,7 @@ pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, ses
     };
     reader.retain_involved(&mut unread).await?;
     let mut cuts =
-        Cuts { to_roll_back: Vec::new(), is_partial: unread.report(session), is_merged: false, shows_namespaces };
+        Cuts { to_roll_back: Vec::new(), is_partial: !unread.is_empty(), is_merged: false, shows_namespaces };
     let mut records = BTreeMap::new();
     for (owner, stored) in items {
         let workload = owner.workload;
@@ -230,8 +230,7 @@ async fn other_namespaces(session: &Session, reader: &BranchReader) -> CommandRe
     // The user has not asked for the whole cluster.
     if !unread.is_empty() {
         let named = Box::pin(reader.changed_namespaces(&BTreeSet::new())).await?.names;
-        unread.namespaces.retain(|name, _| named.contains(name));
-        Unread { has_unknown_namespaces: false, ..unread }.report(session);
+        unread.restrict_to(&named, session);
     }
 
     for (owner, stored) in items {

@@ -73,8 +73,7 @@ impl BranchReader {
         }
         let named = Box::pin(self.changed_namespaces(&BTreeSet::new())).await?;
         if named.is_complete {
-            unread.namespaces.retain(|name, _| named.names.contains(name));
-            unread.has_unknown_namespaces = false;
+            unread.restrict_to(&named.names, &self.session);
         }
         Ok(())
     }
@@ -106,10 +105,11 @@ impl Survey {
         if args.names().is_empty() && args.selector.is_none() {
             self.whole_namespaces = whole_namespaces(args, session, &items).await;
         }
+        self.failed_reads = session.connection.failures().reads();
         *self.unread.get_mut().unwrap_or_else(PoisonError::into_inner) = unread;
         Box::pin(self.read_all(session, reader, items)).await?;
 
-        self.is_partial = self.unread.get_mut().unwrap_or_else(PoisonError::into_inner).report(session);
+        self.is_partial = !self.unread.get_mut().unwrap_or_else(PoisonError::into_inner).is_empty();
         if self.deployed.is_empty() && self.unreadable.is_empty() {
             let scope = scope_name(args, session).replace('"', "");
             let message = format!("{} has no source of these workloads in {scope}", git.root.display());
@@ -191,7 +191,6 @@ async fn whole_namespaces(args: &SelectionArgs, session: &Session, listed: &[Wor
     if !args.all_namespaces {
         return BTreeSet::from([session.connection.namespace.clone()]);
     }
-    // A CronJob that is not listed remains among the objects that are not checked.
     let cron_jobs =
         workloads::list(&session.connection.read, WorkloadKind::CronJob, None, "").await.unwrap_or_default();
     listed.iter().chain(&cron_jobs).map(|workload| workload.namespace.clone()).collect()

@@ -14,6 +14,7 @@ use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::base::name_list::name_list;
+use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
@@ -70,6 +71,8 @@ pub(crate) struct Survey {
     pub(super) outside: BTreeMap<RenderedObject, ObjectChange>,
     /// Those of which everything is selected, and so also the objects of other kinds.
     pub(super) whole_namespaces: BTreeSet<String>,
+    /// Those of the selection.
+    pub(super) failed_reads: BTreeSet<Read>,
     /// `-A`.
     pub(super) all_namespaces: bool,
     pub(super) chosen: Chosen,
@@ -97,6 +100,7 @@ impl Survey {
             other_sources: Vec::new(),
             outside: BTreeMap::new(),
             whole_namespaces: BTreeSet::new(),
+            failed_reads: BTreeSet::new(),
             all_namespaces: false,
             chosen: Chosen::default(),
             unread: Mutex::default(),
@@ -172,13 +176,7 @@ impl Survey {
         let reviews = signals.interruptible("interrupted", read_concurrently(reviews)).await??;
 
         for ((workload, reading), review) in readings.into_iter().zip(reviews) {
-            if !self
-                .unread
-                .get_mut()
-                .unwrap_or_else(PoisonError::into_inner)
-                .namespaces
-                .contains_key(&workload.namespace)
-            {
+            if !self.unread.get_mut().unwrap_or_else(PoisonError::into_inner).namespaces.contains(&workload.namespace) {
                 self.add(workload.clone(), reading, review);
             }
         }
@@ -201,7 +199,11 @@ impl Survey {
     ) -> CommandResult<Option<T>> {
         match result {
             Err(error) if self.all_namespaces && error.is_forbidden() => {
-                self.unread.lock().unwrap_or_else(PoisonError::into_inner).add(&workload.namespace, &error);
+                self.unread
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .namespaces
+                    .insert(workload.namespace.clone());
                 Ok(None)
             }
             result => result.map(Some),
@@ -324,8 +326,6 @@ impl Survey {
             conditions.admission = next_pod.objection;
         }
         let of_namespace = namespaces::annotations(&session.connection.read, &live.reference.namespace).await;
-        let of_namespace =
-            of_namespace.inspect_err(|error| session.warn(&[format!("not checked for kapr.dev/min: {error}")]));
         let annotations = live.annotations.clone().or(&of_namespace.unwrap_or_default());
         let containers = with_injected(&live.template, pods.iter());
         conditions.pin_violations = annotations.pin_violations(&containers, &review.changes);
@@ -389,6 +389,9 @@ impl Survey {
                     };
                     review.unwrap_or_else(Review::outside_selection)
                 }
+                ObjectChange::Changed { resources, .. } if self.is_unlisted(object) => {
+                    Review::unlisted(resources).unwrap_or_else(Review::outside_selection)
+                }
                 ObjectChange::Changed { .. } | ObjectChange::Added | ObjectChange::Removed => {
                     Review::outside_selection()
                 }
@@ -397,6 +400,13 @@ impl Survey {
             let review = review.with_new_pods(new_pods);
             (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
         })
+    }
+
+    /// Whether the list has failed that would show if the object is selected.
+    fn is_unlisted(&self, object: &RenderedObject) -> bool {
+        let mut kinds = SURVEYED_KINDS.into_iter().chain([WorkloadKind::CronJob]);
+        let Some(kind) = kinds.find(|kind| kind.name() == object.kind) else { return false };
+        self.failed_reads.iter().any(|read| read.would_list(kind.plural(), object.namespace.as_deref()))
     }
 
     /// Names every object that the gate refuses.

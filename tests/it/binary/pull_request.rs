@@ -193,5 +193,5 @@ async fn a_revert_that_cannot_list_the_cron_jobs_is_partial() {
     team.kapr(revert, 0);
 
     team.cluster.sandbox.deny(vec![DenyRule::new("list", "batch", "cronjobs", "")]);
-    assert_has(&team.kapr(revert, 8), &["not checked: the CronJobs"]);
+    assert_has(&team.kapr(revert, 8), &["not read", "cronjobs (forbidden)"]);
 }

@@ -91,7 +91,7 @@ async fn named_workloads_need_no_permission_to_list() {
 }
 
 #[rstest]
-#[case("/cronjobs", "", "CronJobs are left out")]
+#[case("/cronjobs", "", "not read cronjobs (forbidden)")]
 #[case("/pods", "status.phase%3DRunning", "custom resources are left out")]
 #[case("/configmaps", "managed-by", "not checked for earlier runs and holds")]
 #[tokio::test(flavor = "multi_thread")]

@@ -154,6 +154,13 @@ pub(crate) fn near_new_limit(key: ResourceKey, limit: u64) -> String {
     )
 }
 
+impl NoUsage {
+    /// The list of what was not read then has it.
+    pub(crate) const fn is_failed_read(&self) -> bool {
+        matches!(self, Self::Forbidden | Self::Failed(_))
+    }
+}
+
 impl fmt::Display for NoUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("usage is not shown: ")?;

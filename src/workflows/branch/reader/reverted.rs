@@ -6,7 +6,6 @@ use super::BranchReader;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cluster::resources::workloads;
-use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::review::revert::MergedValues;
 use crate::error::CommandResult;
@@ -44,17 +43,14 @@ impl BranchReader {
         now: &str,
     ) -> CommandResult<MergedChanges> {
         let mut listed = selection::workloads(selection, session).await?;
-        let mut is_partial = listed.unread.report(session);
+        let mut is_partial = !listed.unread.is_empty();
         if selection.names().is_empty() {
             match cron_jobs(session, selection).await {
                 Ok(cron_jobs) => {
-                    is_partial |= cron_jobs.unread.report(session);
+                    is_partial |= !cron_jobs.unread.is_empty();
                     listed.items.extend(cron_jobs.items);
                 }
-                Err(error) => {
-                    session.warn(&[hint!["not checked: the CronJobs: ", error.message()]]);
-                    is_partial = true;
-                }
+                Err(_) => is_partial = true,
             }
         }
         read_sources_ahead(session, &listed.items).await;
