@@ -15,6 +15,7 @@ mod connection;
 mod evict;
 mod evidence;
 mod export;
+mod failed_reads;
 mod first_steps;
 mod fleet;
 mod hazards;

@@ -65,7 +65,7 @@ impl fmt::Display for FinalState {
 
 /// A runtime whose clock advances only while every task waits.
 pub fn paused_runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
+    tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap()
 }
 
 /// Runs a scenario on its own paused clock.

@@ -1,0 +1,6 @@
+//! Commands whose reads fail.
+
+mod results;
+mod roles;
+mod scenes;
+mod sweep;
