@@ -85,7 +85,7 @@ rules:
   resources: ["nodes"]
   verbs: ["get", "list", "watch"]
 - apiGroups: [""]
-  resources: ["namespaces"]
+  resources: ["namespaces", "services"]
   verbs: ["list"]
 - apiGroups: [""]
   resources: ["events", "pods"]

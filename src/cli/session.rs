@@ -13,8 +13,7 @@ use crate::cli::ui::printer::document;
 use crate::cli::ui::progress;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::{
-    notice, print, print_wrapped, say, say_not_read, stderr_columns, stderr_size, stdout_columns, warn,
-    write_stderr_verbatim,
+    notice, print, print_wrapped, say, stderr_columns, stderr_size, stdout_columns, warn, write_stderr_verbatim,
 };
 use crate::cli::ui::terminal::Terminal;
 use crate::clock::{Clock, CorrectedClock};
@@ -337,7 +336,6 @@ impl Session {
     }
 
     pub fn screen<E: 'static>(&self, reporter: impl FnOnce(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
-        say_not_read();
         Screen::new(reporter(self.mode(), self.streams()), self.clock.clone()).embedded(self.is_embedded)
     }
 

@@ -14,7 +14,6 @@ use crate::render::prompt::Prompt;
 /// Prompts for confirmation unless `--yes` was given, and fails without a terminal. If the user declines, says that
 /// nothing was changed and returns `false`.
 pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
-    say_not_read();
     Ok(yes || ask_or_exit(&prompt.into())? == PromptAnswer::Yes)
 }
 

@@ -1,5 +1,6 @@
 //! A reporter shared by a command, its redraw timer and its signal handler.
 
+use crate::cli::ui::streams::say_not_read;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -24,7 +25,9 @@ impl<E> Clone for Screen<E> {
 }
 
 impl<E: 'static> Screen<E> {
+    /// Names the failed reads first, because the view then owns the terminal.
     pub fn new(reporter: Box<dyn Reporter<E>>, clock: CorrectedClock) -> Self {
+        say_not_read();
         Self { reporter: Arc::new(Mutex::new(reporter)), clock, is_embedded: false }
     }
 

@@ -49,7 +49,7 @@ impl KubeAssignments {
 pub(crate) fn responder_permissions() -> Vec<Permission> {
     let is_read = |permission: &Permission| ["get", "list", "watch"].contains(&permission.verb);
     let is_needed = |permission: &Permission| match (permission.resource, permission.subresource) {
-        ("pods" | "evictions", "") => is_read(permission),
+        ("pods" | "evictions", "") => is_read(permission) && permission.group != "metrics.k8s.io",
         ("evictions", "status") => true,
         _ => false,
     };

@@ -46,6 +46,8 @@ pub(super) struct Listing {
     is_partial: bool,
     /// With `--exit-code=all`.
     has_trouble: bool,
+    /// A Job may be in trouble too.
+    lacks_jobs: bool,
 }
 
 pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
@@ -81,7 +83,8 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }
     let exits = all.runs.iter().map(row_exit).chain([detached::exit(&all.detached)]);
     let exits = exits.chain(all.has_trouble.then_some(Exit::ChangesPending));
-    Ok(exits.filter(|_| args.exit_code.is_some()).fold(exit?, Exit::max))
+    let exit = exits.filter(|_| args.exit_code.is_some()).fold(exit?, Exit::max);
+    Ok(if exit == Exit::Done && all.lacks_jobs { Exit::PartiallyDone } else { exit })
 }
 
 pub(super) fn row_exit(row: &StatusRow) -> Exit {
@@ -159,7 +162,8 @@ impl Listing {
             let overview = overview(args, session, &inventory, &mut listing.runs, &names).await?;
             if args.exits_on_trouble() {
                 listing.has_trouble = overview.in_trouble().next().is_some() || !overview.others_in_trouble.is_empty();
-                listing.is_partial = inventory.error.is_some() || inventory.lacks_jobs || overview.has_failed_query;
+                listing.is_partial = inventory.error.is_some() || overview.has_failed_query;
+                listing.lacks_jobs = inventory.lacks_jobs;
             }
             listing.overview = Some(overview).filter(|_| !has_only_runs);
         }
@@ -197,6 +201,7 @@ impl Listing {
             .extend(other.pending.into_iter().map(|item| PendingEviction { context: context.cloned(), ..item }));
         self.detached.extend(other.detached);
         self.is_partial |= other.is_partial;
+        self.lacks_jobs |= other.lacks_jobs;
         self.has_trouble |= other.has_trouble;
 
         let Some(mut overview) = other.overview else { return };

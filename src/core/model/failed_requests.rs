@@ -112,7 +112,8 @@ impl FailureLog {
         let reads = &mut self.state().reads;
         let is_new_kind = !reads.keys().any(|known| known.resource == read.resource);
         if reads.len() < MAX_READS || is_new_kind {
-            reads.entry(read).or_insert(Entry { reason, is_reported: false });
+            let is_reported = reads.get(&read).is_some_and(|entry| entry.is_reported);
+            reads.insert(read, Entry { reason, is_reported });
         }
     }
 
@@ -125,7 +126,7 @@ impl FailureLog {
         self.state().reads.retain(|read, entry| entry.is_reported || !is_replaced(read));
     }
 
-    /// The error of a write or a watch that keeps failing.
+    /// The error of a request that keeps failing.
     pub(crate) fn set_last_error(&self, message: Option<String>) {
         self.state().last_error = message;
     }
@@ -155,7 +156,7 @@ impl FailureLog {
             list.push(entry.of(read));
         }
 
-        new.retain(|one| !reported.iter().any(|known| known.says_the_same(one)));
+        new.retain(|one| !one.is_named_by(&reported));
         describe(&new, state.contexts.len() > 1)
     }
 
@@ -171,9 +172,17 @@ impl Entry {
 }
 
 impl FailedRead {
-    fn says_the_same(&self, other: &Self) -> bool {
-        let is_same_place = self.read.context == other.read.context && self.read.extent == other.read.extent;
-        is_same_place && self.read.subject() == other.read.subject() && self.reason == other.reason
+    /// A line names an object only if it is the only one of its kind.
+    fn is_named_by(&self, reported: &[Self]) -> bool {
+        let alike = reported.iter().filter(|other| {
+            let is_same_place = self.read.context == other.read.context && self.read.extent == other.read.extent;
+            is_same_place && self.read.subject() == other.read.subject() && self.reason == other.reason
+        });
+        match alike.collect::<Vec<_>>()[..] {
+            [] => false,
+            [only] => only.read.name.is_none() || only.read.name == self.read.name,
+            _ => true,
+        }
     }
 }
 
@@ -214,7 +223,9 @@ fn place_of(reads: &[&Read]) -> String {
     let has_own = reads.iter().any(|read| matches!(read.extent, Extent::Own(_)));
 
     if reads.iter().any(|read| read.extent == Extent::AllNamespaces) {
-        if has_own { " in any namespace" } else { " in other namespaces" }.to_owned()
+        // Only for Helm's releases does a list of the command's namespace always follow.
+        let has_read_own = !has_own && reads.iter().all(|read| read.resource == "secrets");
+        if has_read_own { " in other namespaces" } else { " across namespaces" }.to_owned()
     } else if reads.iter().any(|read| matches!(read.extent, Extent::Other(_))) {
         format!(" in {}", name_list(&names, MAX_NAMESPACES))
     } else {
@@ -277,11 +288,11 @@ mod tests {
 
     #[test]
     fn a_read_is_reported_once_and_then_stays_in_the_result() {
-        let log = forbidden(&["- nodes/a"]);
+        let log = forbidden(&["- nodes/a", "- nodes/c"]);
         assert!(log.take_unreported().is_some());
 
         log.succeed(&read("- nodes"));
         log.fail(read("- nodes/b"), "forbidden".to_owned());
-        assert_eq!((log.take_unreported(), log.failures().not_read.len()), (None, 2));
+        assert_eq!((log.take_unreported(), log.failures().not_read.len()), (None, 3));
     }
 }

@@ -85,7 +85,7 @@ impl FailureReporter {
         let fields = query_value(request.uri(), "fieldSelector").unwrap_or_default();
         let selected_name = fields.strip_prefix("metadata.name=").filter(|name| !name.contains(','));
         let labels = query_value(request.uri(), "labelSelector").unwrap_or_default();
-        let selector = if selected_name.is_some() { labels } else { labels + &fields };
+        let selector = if selected_name.is_some() || fields.is_empty() { labels } else { format!("{labels};{fields}") };
 
         let name = path.name.or(selected_name).map(str::to_owned);
         Read { context: self.context.clone(), resource: path.kubectl_name(), extent, name, selector }
@@ -104,7 +104,7 @@ impl FailureReporter {
 
         match failure_of(outcome) {
             Some(reason) if target.is_listed => self.log.fail(target.read.clone(), reason),
-            // The response to a write has the object.
+            // A write shows that its object no longer needs to be read.
             None if target.verb == "read" || target.read.name.is_some() => self.log.succeed(&target.read),
             Some(_) | None => {}
         }
@@ -116,7 +116,7 @@ impl FailureReporter {
         let operation = format!("{} {}", target.verb, target.read.resource);
         if !response.status().is_server_error() {
             if failing.remove(&operation).is_some_and(|series| series.warned.is_some()) {
-                self.log.set_last_error(None);
+                self.log.set_last_error(failing.values().find_map(|series| series.warned.clone()));
             }
             return;
         }

@@ -32,7 +32,7 @@ impl OptionalResource {
 }
 
 impl Middleware {
-    /// `false` if discovery fails.
+    /// Whether discovery shows that the cluster does not serve the resource.
     pub(super) async fn lacks(self: &Arc<Self>, resource: &OptionalResource) -> bool {
         let client = self.client(ClientMode::Shortcut, "");
         let discover = async {

@@ -134,3 +134,20 @@ async fn adopt_names_the_error_for_which_it_waits(#[case] matches: fn(&LoggedReq
     let screen = process.handle.output().stderr;
     assert!(screen.contains("etcd has no leader"), "{screen}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn trouble_keeps_its_exit_code_beside_unlisted_jobs() {
+    let shop = World::new().deployment("web", 1, "requests.memory=900Gi").start().await;
+    shop.sandbox.deny(vec![DenyRule::new("list", "batch", "jobs", "")]);
+    shop.kapr("status --exit-code=all").await.exits_with(10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn evict_needs_none_of_the_reads_behind_its_warnings() {
+    let shop = with_web().await;
+    let kinds = [("metrics.k8s.io", "pods"), ("", "configmaps"), ("", "services"), ("", "resourcequotas")];
+    let rules =
+        kinds.into_iter().flat_map(|(group, kind)| ["get", "list"].map(|verb| DenyRule::new(verb, group, kind, "")));
+    shop.sandbox.deny(rules.collect());
+    shop.kapr("evict deployment/web --yes").await.succeeds();
+}
