@@ -144,7 +144,7 @@ pub(crate) fn check_eligibility(
 /// limit of each container that is down, after an OOM kill.
 fn may_help(pod: &PodView, target: &ContainerResources, unwell_pods: UnwellPods) -> bool {
     if !unwell_pods.are_skipped() && !pod.is_node_unready {
-        let current = [pod.desired_of(target.keys())];
+        let current = [pod.accepted_of(target.keys())];
         if lowered(target, &current).is_empty() && !raised(target, &current).is_empty() {
             return true;
         }

@@ -13,6 +13,7 @@
 //! - no capacity for one more pod afterwards. This honors cordons, taints and `nodeSelector`, but not affinity. It is
 //!   skipped for DaemonSets, Jobs and pods that can preempt, and with a node autoscaler or more than 50 nodes.
 
+use crate::core::model::pod::stalled_resize::accepted_resources;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +136,7 @@ pub(super) fn effective_resources(
         Some(changes) => container.desired.overlaid(changes),
         None => container.desired,
     };
-    let before = pod_level::effective(pod, template, |_, container| container.desired);
+    let before = pod_level::effective(pod, template, |_, container| accepted_resources(pod, container));
     let pod_level_change = (!pod.pod_level.is_empty())
         .then(|| BeforeAfter { before: pod.pod_level, after: pod_level::after_resize(pod, template, after) });
     (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, pod_level_change.map(Box::new))
@@ -153,11 +154,11 @@ impl ResourcesInterner {
     /// The pod's current resources for the target containers.
     fn current_resources(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
         let is_same = |last: &&Arc<ContainerResources>| {
-            let desired = |name: &String| pod.containers.get(name.as_str()).map(|view| view.desired);
+            let desired = |name: &String| pod.containers.get(name.as_str()).map(|view| accepted_resources(pod, view));
             target.keys().all(|name| desired(name) == last.get(name).copied())
         };
         let same = self.last.as_ref().filter(is_same).map(Arc::clone);
-        let before = same.unwrap_or_else(|| self.intern(Arc::new(pod.desired_of(target.keys()))));
+        let before = same.unwrap_or_else(|| self.intern(Arc::new(pod.accepted_of(target.keys()))));
         self.last = Some(Arc::clone(&before));
         before
     }

@@ -27,7 +27,7 @@ impl Rescue {
         }
 
         let target = spec.recommendation.containers();
-        let mut befores = replicas.iter().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
+        let mut befores = replicas.iter().map(|pod| pod.accepted_of(target.keys())).collect::<BTreeSet<_>>();
         // A rollback returns to the baselines of a superseded run, which may be higher.
         befores.extend(record.active().into_iter().flat_map(Run::distinct_baselines));
         // A run that only persists the values of a rescue is one too.

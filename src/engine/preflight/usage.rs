@@ -21,7 +21,7 @@ impl PreflightRunner<'_> {
     ) -> Result<CurrentUsage, NoUsage> {
         let target = spec.recommendation.containers();
         let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
-        let current = replicas.clone().map(|pod| pod.desired_of(target.keys())).collect::<BTreeSet<_>>();
+        let current = replicas.clone().map(|pod| pod.accepted_of(target.keys())).collect::<BTreeSet<_>>();
         if depth == PreflightDepth::Recommendation || lowered(target, &current).is_empty() {
             return Ok(CurrentUsage::default());
         }

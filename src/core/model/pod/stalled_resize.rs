@@ -46,6 +46,20 @@ impl StalledResize {
     }
 }
 
+/// What the container has or is about to get. The direction of a change is judged from this, because a resize that is
+/// Deferred or Infeasible has never taken effect.
+pub(crate) fn accepted_resources(pod: &PodView, container: &ContainerView) -> Resources {
+    if pod.resize_pending.is_some() { settled_resources(pod, container) } else { container.desired }
+}
+
+impl PodView {
+    /// See [`accepted_resources`]. Missing containers are omitted.
+    pub(crate) fn accepted_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
+        let present = names.into_iter().filter_map(|name| Some((name, self.containers.get(name.as_str())?)));
+        present.map(|(name, container)| (name.clone(), accepted_resources(self, container))).collect()
+    }
+}
+
 /// What the container has apart from an unfinished resize. The kubelet allocates a lower request before it finds that it
 /// cannot lower the limit, and a Guaranteed pod must keep the two equal.
 pub(crate) fn settled_resources(pod: &PodView, container: &ContainerView) -> Resources {

@@ -30,7 +30,7 @@ impl Write {
         others: &[ContainerResources],
     ) -> Self {
         let mut on_pods = BTreeSet::new();
-        on_pods.extend(resized.into_iter().map(|pod| pod.desired_of(values.keys())));
+        on_pods.extend(resized.into_iter().map(|pod| pod.accepted_of(values.keys())));
 
         let lowered_in_place = lowered(values, &on_pods);
         let lowered = lowered(values, on_pods.iter().chain(others));

@@ -8,6 +8,7 @@
 //!
 //! A pause that the user has given always applies. So does that of a run that a version before 0.11.0 has started.
 
+use crate::core::model::pod::stalled_resize::accepted_resources;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,7 @@ impl ResizeEffect {
         let mut effect = Self::Unchanged;
         for (name, values) in target {
             let Some(container) = pod.containers.get(name.as_str()) else { continue };
-            for before in [container.desired, settled_resources(pod, container)] {
+            for before in [accepted_resources(pod, container), settled_resources(pod, container)] {
                 let changes = values.changes_from(&before.with_implied_requests());
                 if container.restarts_for(&changes) || lowers(&changes, &before) {
                     return Self::MayHarm;
