@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use kube::api::ListParams;
 use kube::core::Request;
@@ -26,6 +26,7 @@ pub(crate) struct UsageListing(BTreeMap<Box<str>, BTreeMap<Box<str>, PodMetrics>
 struct Item {
     metadata: Names,
     timestamp: Option<Timestamp>,
+    window: Option<String>,
     containers: Option<Vec<Container>>,
 }
 
@@ -74,8 +75,9 @@ impl UsageListing {
         };
 
         let mut listing = Self::default();
-        for Item { metadata, timestamp, containers } in page.items.into_iter().flatten() {
+        for Item { metadata, timestamp, window, containers } in page.items.into_iter().flatten() {
             let Some(at) = timestamp else { continue };
+            let window = window.and_then(|text| text.parse::<SignedDuration>().ok()).unwrap_or_default().unsigned_abs();
             let containers = containers
                 .into_iter()
                 .flatten()
@@ -84,9 +86,13 @@ impl UsageListing {
                 .0
                 .entry(metadata.namespace)
                 .or_default()
-                .insert(metadata.name, PodMetrics { at, containers: containers.collect() });
+                .insert(metadata.name, PodMetrics { at, window, containers: containers.collect() });
         }
         Ok(listing)
+    }
+
+    pub(crate) fn of_pod(&self, namespace: &str, name: &str) -> Option<&PodMetrics> {
+        self.0.get(namespace)?.get(name)
     }
 
     /// Fails if pods are running, and none of them has a sample.
@@ -98,7 +104,7 @@ impl UsageListing {
         let mut is_running = false;
         let mut is_sampled = false;
         for (namespace, pod) in pods {
-            if let Some(metrics) = self.0.get(namespace).and_then(|pods| pods.get(&pod.name)) {
+            if let Some(metrics) = self.of_pod(namespace, &pod.name) {
                 metrics.apply_to(pod, now);
             }
             is_running |= pod.is_ready();

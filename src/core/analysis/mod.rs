@@ -10,6 +10,7 @@
 pub(crate) mod auto;
 pub mod caveat;
 pub(crate) mod choice;
+pub mod cpu_limit;
 pub mod evaluator;
 pub(crate) mod evaluators;
 pub(crate) mod http;

@@ -5,6 +5,7 @@
 //! Every expected pod gets a state, whether or not the response has series for it. These rules work with and without
 //! `honor_timestamps`. Duplicate series (Prometheus replicas, double scrapes) count once.
 
+use crate::core::analysis::series::Labels;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -95,9 +96,18 @@ pub struct ContainerSeries<'a> {
 
 impl<'a> SeriesIndex<'a> {
     pub fn new(result: &'a QueryResult, evaluator: &dyn Evaluator) -> Self {
+        Self::by_pod(result, |labels| evaluator.pod_name(labels))
+    }
+
+    /// For the metrics of the kubelet.
+    pub(crate) fn of_containers(result: &'a QueryResult) -> Self {
+        Self::by_pod(result, |labels| &labels.pod)
+    }
+
+    fn by_pod(result: &'a QueryResult, pod_name: impl Fn(&'a Labels) -> &'a str) -> Self {
         let mut by_container = BTreeMap::<_, Vec<_>>::new();
         for series in &result.series {
-            let pod = evaluator.pod_name(&series.labels);
+            let pod = pod_name(&series.labels);
             by_container.entry((pod, &*series.labels.container)).or_default().push(series);
         }
         Self { by_container }

@@ -21,6 +21,8 @@ const MIB: u64 = 1 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PodMetrics {
     pub at: Timestamp,
+    /// The CPU usage is the mean of this time before `at`.
+    pub window: Duration,
     pub containers: Vec<ContainerMetrics>,
 }
 
@@ -45,6 +47,10 @@ pub enum NoUsage {
 pub struct CurrentUsage(BTreeMap<String, BTreeMap<Box<str>, Amounts>>);
 
 impl PodMetrics {
+    pub(crate) fn begins_after(&self, time: Timestamp) -> bool {
+        self.at > time && elapsed(time, self.at) >= self.window
+    }
+
     /// Gives the pod's containers their usage. The API has no UIDs, so a sample may be of an earlier pod of that name.
     pub(crate) fn apply_to(&self, pod: &mut PodView, now: Timestamp) {
         if !pod.is_live() || pod.created_at > Some(self.at) || elapsed(self.at, now) > MAX_AGE {
@@ -97,6 +103,13 @@ impl CurrentUsage {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The container, the pod and the millicores of each sample.
+    pub(crate) fn of_cpu(&self) -> impl Iterator<Item = (&str, &str, u64)> {
+        self.0.iter().flat_map(|(container, pods)| {
+            pods.iter().filter_map(|(pod, amounts)| Some((container.as_str(), &**pod, amounts.cpu?.get())))
+        })
     }
 
     fn samples(&self, slot: &Slot) -> impl Iterator<Item = u64> {
@@ -200,7 +213,7 @@ mod tests {
     fn only_a_current_sample_counts(#[case] sampled: i64, #[case] now: i64, #[case] counts: bool) {
         let mut web = PodView { created_at: Some(Timestamp::constant(900, 0)), ..pod(&[("app", "")]) };
         let app = ContainerMetrics { name: "app".into(), usage: parse_resources("requests.cpu=5m").requests };
-        PodMetrics { at: Timestamp::constant(sampled, 0), containers: vec![app] }
+        PodMetrics { at: Timestamp::constant(sampled, 0), window: Duration::ZERO, containers: vec![app] }
             .apply_to(&mut web, Timestamp::constant(now, 0));
         assert_eq!(!CurrentUsage::of([web].iter()).is_empty(), counts);
     }

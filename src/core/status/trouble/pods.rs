@@ -1,9 +1,9 @@
 //! The findings about the pods that exist.
 
+use crate::core::analysis::cpu_limit::CpuSample;
 use std::time::Duration;
 
 use super::{RECENT, START, Subject, TroubleCause, TroubleKind};
-use crate::core::analysis::usage::HEAVY_THROTTLING;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::pod::resize::applied_resources;
@@ -123,11 +123,12 @@ impl Subject<'_> {
         {
             let container = name.to_string();
             let cpu_limit = applied_resources(view).without_zero_limits().get(ResourceKey::LimitsCpu);
-            let throttled = self.reports.throttled.get(&container).filter(|percent| **percent >= HEAVY_THROTTLING);
-            if let Some((limit, percent)) = cpu_limit.zip(throttled) {
-                kinds.push(TroubleKind::Throttled { container: container.clone(), limit, percent: *percent });
+            let throttled_percent = self.reports.throttled.get(&container).copied();
+            let cpu = CpuSample { throttled_percent, millicores: view.usage.get(ResourceKey::LimitsCpu) };
+            if let Some((limit, percent)) = cpu_limit.zip(cpu.heavy_throttling()) {
+                kinds.push(TroubleKind::Throttled { container: container.clone(), limit, percent });
             }
-            if let Some(limit) = reached_limit(view, ResourceKey::LimitsCpu) {
+            if let Some(limit) = cpu_limit.filter(|limit| cpu.is_at(*limit)) {
                 kinds.push(TroubleKind::CpuAtLimit { container: container.clone(), limit });
             }
 
