@@ -219,6 +219,7 @@ pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> R
 /// A preflight report with only the pod plan, on Kubernetes 1.37.
 pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec) -> PreflightReport {
     PreflightReport {
+        has_unknown_hpas: false,
         plan: plan(&workload, pods, spec.recommendation.containers(), &spec.policy, 37),
         workload,
         record: Record::default(),

@@ -9,6 +9,7 @@
 pub(crate) mod adopt;
 mod all_values;
 mod analysis;
+pub mod cpu_limit;
 pub mod eviction;
 pub(crate) mod final_check;
 pub(crate) mod followup;

@@ -3,6 +3,7 @@
 use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
+use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::model::resources::{Setting, format_values};
 use crate::core::preflight::hazards::{Evidence, Hazard};
 use crate::core::record::standing::timeline::Author;
@@ -126,6 +127,13 @@ fn changes_after_raises(action: ControlAction, run: &Run, hazards: &[Hazard]) ->
         }
     }
     changes(&run.started.target, &baselines)
+}
+
+pub(crate) fn throttling_prompt(finding: &Throttling) -> Prompt {
+    Prompt::new(format!("The CPU limit of {} slows the resized pods down.", finding.limit))
+        .field("y", "keep that limit, and go on")
+        .field("N", "roll back")
+        .else_rolling_back()
 }
 
 /// What confirming the action does to the pods.

@@ -20,7 +20,15 @@ pub(crate) struct Prompt {
     /// What `y` and `v` do, if `--verify` is offered.
     answers: Option<[String; 2]>,
     /// It asks for the next step of a run, whose earlier steps may be those of the same command.
-    is_approval: bool,
+    kind: PromptKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum PromptKind {
+    #[default]
+    Change,
+    Approval,
+    KeepOrRollBack,
 }
 
 impl Prompt {
@@ -70,12 +78,21 @@ impl Prompt {
 
     #[must_use]
     pub(crate) fn approving(self, step: Option<String>) -> Self {
-        Self { is_approval: step.is_some(), ..self.fields("approve", step) }
+        let kind = if step.is_some() { PromptKind::Approval } else { self.kind };
+        Self { kind, ..self.fields("approve", step) }
+    }
+
+    pub(crate) fn else_rolling_back(self) -> Self {
+        Self { kind: PromptKind::KeepOrRollBack, ..self }
     }
 
     /// What is said if the user declines.
     pub(crate) const fn declined(&self) -> &'static str {
-        if self.is_approval { "the step is not approved" } else { "cancelled; this request changed nothing" }
+        match self.kind {
+            PromptKind::Change => "cancelled; this request changed nothing",
+            PromptKind::Approval => "the step is not approved",
+            PromptKind::KeepOrRollBack => "the limit is not approved",
+        }
     }
 
     pub(crate) const fn offers_verify(&self) -> bool {

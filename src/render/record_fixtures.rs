@@ -188,7 +188,7 @@ impl RecordBuilder {
             generations: Generations::default(),
         }]);
         self.advance(60);
-        self.write(vec![Entry::Passed { step }]);
+        self.write(vec![Entry::Passed { step, throttling: None }]);
     }
 
     pub(crate) fn end(&mut self, outcome: RunOutcome, not_restored: &[&str]) {

@@ -131,7 +131,7 @@ impl SizedRecord {
                     generations: Generations { common: 2, ..Generations::default() },
                 }],
             );
-            self.append("steps", vec![Entry::Passed { step }]);
+            self.append("steps", vec![Entry::Passed { step, throttling: None }]);
         }
     }
 }

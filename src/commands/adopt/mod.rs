@@ -9,6 +9,8 @@ mod prompt;
 mod selection;
 mod summary;
 
+use crate::core::rollout::machine::throttling::OnThrottling;
+use crate::engine::cpu_limit::CpuSources;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -345,6 +347,8 @@ async fn adopt(
         cached_record: None,
         hazards: adoptable.hazards,
         is_confirmed_at_prompt: false,
+        on_throttling: OnThrottling::Warn,
+        cpu_sources: CpuSources::default(),
         intent: RunIntent::Adopt {
             options,
             confirmed: Box::new(adoptable.validated),

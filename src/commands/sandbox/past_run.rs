@@ -58,7 +58,7 @@ pub(super) async fn record(kubeconfig: &Path) -> CommandResult<()> {
     for step in 0..steps {
         entries.extend([
             Entry::AtTarget { has_unwell_pods: false, step, pods: 1, generations: Generations::default() },
-            Entry::Passed { step },
+            Entry::Passed { step, throttling: None },
         ]);
     }
     let ending = RunOutcome::ValidatedWithoutPersistence;

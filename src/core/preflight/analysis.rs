@@ -1,5 +1,7 @@
 //! The checks that a run uses, and the suggestion to add them to a run that lowers a value.
 
+use crate::core::model::workload::ConflictingController;
+use crate::core::record::run::pause::Pause;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -49,7 +51,24 @@ impl PreflightReport {
             | StartDecision::Denied(_) => self.chosen_startup,
         };
         let verify_startup = spec.policy.verify_startup.or(chosen);
-        Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..paced }
+        let policy = Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..paced };
+        Policy { pauses_once: self.pauses_once(spec, &policy), ..policy }
+    }
+
+    /// A lower request normally has no effect until the node is full, so further pauses would show nothing.
+    fn pauses_once(&self, spec: &RunSpec, policy: &Policy) -> bool {
+        if let StartDecision::Resume(run) = self.start_decision(spec) {
+            return run.started.policy.pauses_once;
+        }
+
+        let cuts = self.lowered_values(spec);
+        let is_measured = self.workload.conflicting_controllers.iter().any(|controller| {
+            matches!(controller, ConflictingController::Hpa(hpa) if hpa.targets.iter().any(|one| cuts.contains(&one.key)))
+        });
+        let only_cuts_requests =
+            !cuts.is_empty() && cuts.iter().all(|key| !key.is_limit()) && self.plan.changes_only_requests();
+        let has_default_pace = policy.pause == Pause::Default && !policy.analysis.is_enabled();
+        has_default_pace && only_cuts_requests && !is_measured && !self.has_unknown_hpas
     }
 
     /// The settings that the run will have, and what it cannot check.

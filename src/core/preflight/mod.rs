@@ -106,6 +106,8 @@ pub struct PreflightReport {
     pub missing_permissions: Vec<MissingPermissions>,
     /// From the metrics API for a cut, and from Prometheus for an analysis.
     pub usage: CurrentUsage,
+    /// The HPAs could not be listed.
+    pub has_unknown_hpas: bool,
     /// Usage history, if requested.
     pub usage_history: Vec<UsageHistory>,
     /// Only with `--persist`.

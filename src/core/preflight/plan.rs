@@ -262,6 +262,13 @@ impl Plan {
         policy.min_duration(&effects.into_values().collect::<Vec<_>>())
     }
 
+    /// Whether no limit changes, and no container restarts.
+    pub(crate) fn changes_only_requests(&self) -> bool {
+        self.eligible().all(|(_, eligible)| {
+            eligible.restarts.is_empty() && eligible.changes.settings().all(|change| !change.slot.key.is_limit())
+        })
+    }
+
     pub(crate) fn effect(&self) -> ResizeEffect {
         ResizeEffect::of_all(self.eligible().map(|(_, eligible)| eligible.effect))
     }

@@ -1,6 +1,7 @@
 //! Side effects of the state machine, as data. The engine performs them in order. `Record` always comes first, and no
 //! other effect runs until that write has succeeded.
 
+use crate::core::analysis::cpu_limit::CpuQuery;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView, Target};
@@ -21,6 +22,8 @@ pub enum Effect {
     ReadBudgets,
     /// Read the facts by which a decrease is judged. There is always an answer, at the latest after a few seconds.
     ReadHazards(Box<HazardQuery>),
+    /// Read how their CPU limit affects the resized pods. There is always an answer, at the latest after two seconds.
+    ReadCpu(Box<CpuQuery>),
     /// Evict the pod, honoring its responders and PDBs. Completion is observed through the pod watch.
     Evict(Target),
     /// Run these Prometheus queries; the results return as one batch.

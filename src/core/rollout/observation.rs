@@ -1,5 +1,6 @@
 //! Inputs of the state machine: the time, cluster state, API responses and the request to stop.
 
+use crate::core::analysis::cpu_limit::CpuReadings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -47,6 +48,8 @@ pub struct Observation<'a> {
     pub startup: Option<trial::Response>,
     /// The answer to a `HazardQuery`.
     pub readings: Option<Readings>,
+    /// The answer to a `CpuQuery`.
+    pub cpu: Option<CpuReadings>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
     pub outage: Option<(Timestamp, String)>,
     pub budget: DisruptionBudget,
@@ -74,6 +77,7 @@ impl<'a> Observation<'a> {
             is_deploy_blocked: false,
             startup: None,
             readings: None,
+            cpu: None,
             outage: None,
             budget: DisruptionBudget::Unlimited,
             preempted: Vec::new(),

@@ -118,7 +118,7 @@ async fn a_concurrent_allow_does_not_stop_a_run() {
 
     let stored = store.read(&subject()).await.unwrap();
     assert_eq!(holder.clone().merge_read(stored), AppendResult::Done);
-    assert_eq!(write(&mut holder, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
+    assert_eq!(write(&mut holder, &store, vec![Entry::Passed { step: 0, throttling: None }]).await, AppendResult::Done);
     assert!(holder.record.denial(&revision('a')).is_none());
     assert_eq!(holder.record, store.read(&subject()).await.unwrap().record);
 }
@@ -165,7 +165,7 @@ async fn the_lease_holder_removes_old_secrets_and_warns_once() {
     let warning = next.take_redaction_warning().unwrap();
     assert!(warning.starts_with("the record of deployment/web held a password or token for Prometheus"), "{warning}");
     assert_eq!((next.take_redaction_warning(), store.0.lock().unwrap().0.had_secrets), (None, false));
-    assert_eq!(write(&mut next, &store, vec![Entry::Passed { step: 0 }]).await, AppendResult::Done);
+    assert_eq!(write(&mut next, &store, vec![Entry::Passed { step: 0, throttling: None }]).await, AppendResult::Done);
     assert_eq!(next.take_redaction_warning(), None);
     assert_eq!(next.record, store.read(&subject()).await.unwrap().record);
 }

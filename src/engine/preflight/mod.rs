@@ -180,6 +180,7 @@ impl PreflightRunner<'_> {
             server_minor: self.version.minor,
             missing_permissions: Vec::new(),
             usage: usage.clone().unwrap_or_default(),
+            has_unknown_hpas: self.has_unknown_hpas(&reference.namespace),
             usage_history: Vec::new(),
             persist: None,
             next_pod: NextPod::default(),
@@ -192,7 +193,12 @@ impl PreflightRunner<'_> {
             input_warnings: warnings,
         };
         self.check_plan(&mut preflight, spec, pods, depth).await?;
-        preflight.notices.extend(usage.err().filter(|_| preflight.usage.is_empty()).map(|reason| reason.to_string()));
+        preflight.notices.extend(
+            usage
+                .err()
+                .filter(|reason| preflight.usage.is_empty() && !reason.is_failed_read())
+                .map(|reason| reason.to_string()),
+        );
         Ok((preflight, record_version))
     }
 

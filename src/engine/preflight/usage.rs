@@ -10,6 +10,11 @@ use crate::core::preflight::RunSpec;
 use crate::core::record::standing::lowered;
 
 impl PreflightRunner<'_> {
+    pub(super) fn has_unknown_hpas(&self, namespace: &str) -> bool {
+        let failed = self.connection.failures().reads();
+        failed.iter().any(|read| read.would_list("horizontalpodautoscalers", Some(namespace)))
+    }
+
     /// Empty without a cut, so that a raise never waits for the metrics API. A recommendation and the text of a pull
     /// request have the history instead.
     pub(super) async fn current_usage(

@@ -98,7 +98,7 @@ fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
         let measurements = vec![measurement(evaluator, text, percent, builder.now)];
         builder.write(vec![Entry::Measured { step: 0, measurements }]);
     }
-    builder.write(vec![Entry::Passed { step: 0 }]);
+    builder.write(vec![Entry::Passed { step: 0, throttling: None }]);
     builder.step(1, &pods[2..], 11);
     builder
 }

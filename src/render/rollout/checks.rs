@@ -178,10 +178,14 @@ pub(crate) fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
 
 /// For a run that could have had an analysis.
 pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<Diagnostic> {
-    result.next.iter().find(|command| command.measures())?;
+    let lacks_metrics = result.checks.metrics == CheckResult::NotChecked && result.check_scope.is_empty();
+    let is_kept_unchecked = lacks_metrics && result.conclusion.is_validated();
+    result.next.iter().find(|command| command.measures() || (is_kept_unchecked && command.is_follow_up()))?;
+
     let cuts = lowered(&result.target, result.pods.iter().map(|pod| &*pod.baseline));
-    let harms = possible_harms(cuts.settings().map(|cut| cut.slot.key).collect());
-    (!cuts.is_empty()).then(|| Diagnostic::warning(format!("the pods were not checked for {harms}")))
+    let mut keys = cuts.settings().map(|cut| cut.slot.key).collect::<BTreeSet<_>>();
+    keys.retain(|key| *key != ResourceKey::LimitsCpu || result.throttling.is_none());
+    (!keys.is_empty()).then(|| Diagnostic::warning(format!("the pods were not checked for {}", possible_harms(keys))))
 }
 
 #[cfg(test)]

@@ -297,6 +297,7 @@ fn describe_stop(stop: &StopReason) -> String {
     match stop {
         StopReason::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
         StopReason::TimedOut => "--timeout expired".to_owned(),
+        StopReason::AwaitingApproval { throttling: Some(finding), .. } => finding.to_string(),
         StopReason::AwaitingApproval { .. } => "the next step requires approval".to_owned(),
         StopReason::Inconclusive { evaluator, message, .. } => {
             format!("{} was inconclusive: {}", text::sanitize(evaluator), text::sanitize(message))

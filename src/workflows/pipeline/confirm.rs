@@ -7,10 +7,13 @@ use super::{Operation, Preflight, Prepared, Setting, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
 use crate::cli::ui::confirm::can_prompt;
+use crate::cli::ui::confirm::confirm_interruptibly;
 use crate::cli::ui::streams::{has_said, say, write_stderr};
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
+use crate::core::rollout::machine::throttling::OnThrottling;
+use crate::render::control;
 
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::{FleetMember, WorkloadOutcome};
@@ -30,23 +33,39 @@ impl Target<'_> {
             return Ok(WorkloadOutcome::new(Outcome::NothingToDo, "not confirmed"));
         };
 
-        let prometheus = match &self.operation {
-            Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
-            Operation::Control(request, _) => request.prometheus,
-        };
-        let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
-        let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
-        let operation = Operation::Control(request, self.workload().clone().into());
-        let resume = Target { setting: self.setting, ..Target::new(self.session, operation) };
         while ended.outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
-            let Some(next) = Box::pin(resume.preflight_and_confirm(None, None, None)).await? else {
+            let Some(next) = Box::pin(self.ask_for_approval(&ended.outcome)).await? else {
                 write_stderr("the run stays paused, and its resized pods keep the new values\n");
                 break;
             };
             ended = next;
         }
         Ok(ended)
+    }
+
+    /// Resumes the run, unless the user leaves it paused. A question about throttling always gets an answer.
+    async fn ask_for_approval(&self, paused: &Outcome) -> CommandResult<Option<WorkloadOutcome>> {
+        let throttling = paused.throttling_question();
+        let rejects_throttling = match throttling {
+            Some(finding) => {
+                let [resume, rollback] = ["resume", "rollback"].map(|verb| command(verb, self.workload()));
+                let paused = hint!["the run stays paused; resume with `", resume, "`, or undo with `", rollback, "`"];
+                !confirm_interruptibly(control::throttling_prompt(finding)).await.map_err(|error| error.hint(paused))?
+            }
+            None => false,
+        };
+
+        let prometheus = match &self.operation {
+            Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
+            Operation::Control(request, _) => request.prometheus,
+        };
+        let args = ControlArgs { timeout: self.timeout(), yes: throttling.is_some(), ..ControlArgs::default() };
+        let request =
+            ControlRequest { prometheus, rejects_throttling, ..ControlRequest::new(ControlAction::Resume, &args) };
+        let operation = Operation::Control(request, self.workload().clone().into());
+        let resume = Target { setting: self.setting, ..Target::new(self.session, operation) };
+        resume.preflight_and_confirm(None, None, None).await
     }
 
     /// Leaves out what the `confirmed` plan has warned of.
@@ -121,6 +140,9 @@ impl Target<'_> {
             prepared.confirm_as_of(seen.and_then(Prepared::confirmed));
         }
         prepared.request.is_confirmed_at_prompt = !consent.yes && confirmed.is_none();
+        if prepared.request.is_confirmed_at_prompt && self.setting == Setting::Alone && self.prompts_for_approval() {
+            prepared.request.on_throttling = OnThrottling::Ask;
+        }
 
         match confirm_takeover(session, &prepared.request.workload, prompt, consent, is_confirmed).await? {
             Reply::Verify => {

@@ -10,6 +10,7 @@ use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
+use crate::metrics::trust::CredentialUse;
 use crate::metrics::trust::{credential_uses, flags};
 use crate::render::term::text::shell_quote;
 
@@ -40,13 +41,26 @@ impl CredentialGuard<'_> {
         Ok(metrics)
     }
 
+    /// For a query that is not worth a question.
+    pub(crate) fn if_trusted(self, source: &PrometheusSource) -> Option<PrometheusSource> {
+        self.uses_of(source).iter().all(|usage| self.is_confirmed(usage)).then(|| source.clone())
+    }
+
+    fn uses_of(self, source: &PrometheusSource) -> Vec<CredentialUse> {
+        credential_uses(source, self.trusted_source, &self.session.connection.server_url)
+    }
+
+    fn is_confirmed(self, usage: &CredentialUse) -> bool {
+        let is_named = self.trusted_source.is_some_and(|named| self.uses_of(named).contains(usage));
+        is_named || Scope::current().trusted.contains(usage)
+    }
+
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
     /// `origin` tells the user where `source` comes from.
     pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
-        let uses = |source| credential_uses(source, self.trusted_source, &self.session.connection.server_url);
-        let (required, named) = (uses(source), self.trusted_source.map(uses).unwrap_or_default());
+        let required = self.uses_of(source);
         let trusted = &Scope::current().trusted;
-        let untrusted = required.iter().filter(|usage| !named.contains(usage) && !trusted.contains(usage));
+        let untrusted = required.iter().filter(|usage| !self.is_confirmed(usage));
         let unconfirmed = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
         // All uses have the same destination.
         if let Some(first) = required.first().filter(|_| !unconfirmed.is_empty()) {

@@ -1,5 +1,6 @@
 //! Executes one run, with its reporter and signal handling.
 
+use crate::engine::cpu_limit::CpuReader;
 use std::sync::{Arc, Mutex};
 
 use futures::future::LocalBoxFuture;
@@ -101,7 +102,9 @@ pub(crate) async fn execute_request(
 ) -> CommandResult<RunResult> {
     let RunEnvironment { screen, deploy_gate, in_flight, metrics, shutdown } = environment;
     let evictions = eviction_tasks(session, &screen, &request.workload.reference.namespace);
+    let cpu = CpuReader::new(session.preflight(), request.cpu_sources.clone());
     let runner = Runner {
+        cpu: Some(&cpu),
         deploy_gate,
         in_flight,
         evictor: Some(&evictions),

@@ -1,5 +1,7 @@
 //! The preflight and the prompt of a rollout.
 
+use crate::core::rollout::machine::throttling::OnThrottling;
+use crate::engine::cpu_limit::CpuSources;
 use tokio::time::Instant;
 
 use super::credentials::CredentialGuard;
@@ -84,7 +86,8 @@ pub(crate) async fn preflight(
     }
 
     let reference = spec.recommendation.workload.clone();
-    let metrics = CredentialGuard::of_rollout(session, args, spec, warn).metrics(&report.analysis(spec), &reference)?;
+    let guard = CredentialGuard::of_rollout(session, args, spec, warn);
+    let metrics = guard.metrics(&report.analysis(spec), &reference)?;
     warn_of_ignored_settings(spec, &report, warn);
 
     let mut prompt = prompt(session, spec, &report);
@@ -117,6 +120,11 @@ pub(crate) async fn preflight(
         revision: spec.revision(),
         hazards: report.hazards,
         is_confirmed_at_prompt: false,
+        on_throttling: OnThrottling::Warn,
+        cpu_sources: CpuSources {
+            prometheus: guard.if_trusted(&spec.policy.analysis.prometheus),
+            usage_before_run: report.usage,
+        },
     };
     let warnings = warnings.into_texts();
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing: false })))

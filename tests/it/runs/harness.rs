@@ -21,8 +21,10 @@ use kapr::core::rollout::adopt::options::AdoptOptions;
 use kapr::core::rollout::control::ControlAction;
 use kapr::core::rollout::event::Event;
 use kapr::core::rollout::intent::{Declined, RunIntent};
+use kapr::core::rollout::machine::throttling::OnThrottling;
 use kapr::core::rollout::run_result::RunResult;
 use kapr::core::status::Status;
+use kapr::engine::cpu_limit::CpuSources;
 use kapr::engine::eviction::EvictionTasks;
 use kapr::engine::{DeployGate, ProcessIdentity, RunError, RunRequest, Runner, Shutdown, StatusReader};
 use kapr::sandbox::{LoggedRequest, Sandbox, SandboxConfig};
@@ -268,6 +270,8 @@ impl TestProcess {
             revision,
             hazards: Vec::new(),
             is_confirmed_at_prompt: false,
+            on_throttling: OnThrottling::Warn,
+            cpu_sources: CpuSources::default(),
         };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
@@ -276,6 +280,7 @@ impl TestProcess {
 
     fn runner(&self) -> Runner<'_, KubeStore> {
         Runner {
+            cpu: None,
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
             deploy_gate: &self.deploy_gate,
             in_flight: None,

@@ -161,7 +161,16 @@ mod tests {
         };
         let started = measurement.at;
         let measurements = vec![measurement];
-        StepRecord { step: 0, started, pods: 1, at_target: None, approval: None, passed: None, measurements }
+        StepRecord {
+            step: 0,
+            started,
+            pods: 1,
+            at_target: None,
+            approval: None,
+            passed: None,
+            throttling: None,
+            measurements,
+        }
     }
 
     #[test]

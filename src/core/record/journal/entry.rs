@@ -1,6 +1,7 @@
 //! Record entries, as they are serialized. `run.rs` defines their effect on a run, and `format.rs` the record format that
 //! each requires.
 
+use crate::core::analysis::cpu_limit::Throttling;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
@@ -84,6 +85,9 @@ pub enum Entry {
     },
     Passed {
         step: usize,
+        /// What the look at the end of its pause has found.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        throttling: Option<Box<Throttling>>,
     },
     /// Pods that the run excludes from now on.
     #[serde(rename = "leftAlone")]

@@ -1,5 +1,6 @@
 //! The record format that each write requires. docs/architecture.md lists the formats.
 
+use crate::core::record::run::outcome::StopReason;
 use jiff::Timestamp;
 
 use super::{Append, Entry, Record};
@@ -112,6 +113,9 @@ impl Entry {
         }
         if matches!(self, Self::EditsUndone(_)) {
             return UNDONE_EDITS_SCHEMA;
+        }
+        if matches!(self, Self::Stopped(StopReason::AwaitingApproval { .. }) | Self::Approved { .. }) {
+            return APPROVAL_AND_HTTP_METRICS_SCHEMA;
         }
         if let Self::RunStarted(started) = self
             && let Some(schema) = policy_schema(&started.policy)

@@ -27,7 +27,7 @@
 //! | `persistenceCleared`, `persistenceRestored` | a dry run confirms that a policy is removed, or reinstalled | unchanged |
 //! | `rollbackStarted`, `denied` | the run fails, or on `rollback` or `abort` | `RollingBack` |
 //! | `stopped` | a signal, timeout, takeover, lost permission or inconclusive analysis, with no patch request in flight | unchanged |
-//! | `stopped` with `AwaitingApproval` | with `--pause manual`, in place of `passed` until the step is approved | Pausing |
+//! | `stopped` with `AwaitingApproval` | with `--pause manual` or after throttling, in place of `passed` until the step is approved | Pausing |
 //! | `resumed` | a process resumes the run; clears takeover requests | unchanged |
 //! | `reconfirmed` | a person confirms a run again, after someone has raised a value in the template | unchanged |
 //! | `valuesKept` | a rollback finds that lowering a value is dangerous, before it lowers any | unchanged |

@@ -231,10 +231,11 @@ impl Run {
             }
             Entry::Measured { step, measurements } => self.add_measurements(step, measurements, at),
             Entry::Approved { step, by } => self.step_record(step, at).approval = Some(Approval::Granted { by }),
-            Entry::Passed { step } => {
+            Entry::Passed { step, throttling } => {
                 self.enter(Stage::Stepping { step: step + 1 });
                 if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
                     record.passed = Some(at);
+                    record.throttling = throttling.or(record.throttling.take());
                 }
             }
             Entry::PodsExcluded { why, pods } => self.exclude_pods(why, pods),
@@ -286,9 +287,11 @@ impl Run {
     }
 
     fn stop(&mut self, reason: StopReason, at: Timestamp) {
-        if let StopReason::AwaitingApproval { step } = reason {
-            self.enter(Stage::Pausing { step, since: at });
-            self.step_record(step, at).approval = Some(Approval::Pending);
+        if let StopReason::AwaitingApproval { step, throttling } = &reason {
+            self.enter(Stage::Pausing { step: *step, since: at });
+            let record = self.step_record(*step, at);
+            record.approval = Some(Approval::Pending);
+            record.throttling = throttling.clone().or(record.throttling.take());
         }
         self.stopped = Some(reason);
     }
@@ -391,8 +394,8 @@ impl Run {
         | Entry::Analyzing { step }
         | Entry::Measured { step, .. }
         | Entry::Approved { step, .. }
-        | Entry::Stopped(StopReason::AwaitingApproval { step })
-        | Entry::Passed { step } = entry
+        | Entry::Stopped(StopReason::AwaitingApproval { step, .. })
+        | Entry::Passed { step, .. } = entry
             && *step >= steps
         {
             let state = format!("for step index {step}, but the run's step count is {steps}");
@@ -430,23 +433,6 @@ impl Run {
                 recorded.ready_at_target = Some((at, generation));
             }
         }
-    }
-
-    /// The record of a step, created on demand. A step that selects no new pod has one too.
-    fn step_record(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
-        let index = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
-            self.steps.push(StepRecord {
-                step,
-                started,
-                pods: 0,
-                at_target: None,
-                approval: None,
-                passed: None,
-                measurements: Vec::new(),
-            });
-            self.steps.len() - 1
-        });
-        &mut self.steps[index]
     }
 
     fn select_pods(

@@ -37,6 +37,8 @@
 //! | `crashLooping` of a run, and of a pod | 0.11.0, 0.12.0 | a pod that was ready fails a raise if a new process fails |
 //! | `mayCauseKills` | 0.12.0 | after an OOM kill at the new limit, all pods get the raise |
 //! | `message` of the cause `NotSent` | 0.12.0 | the error is not known |
+//! | `throttling` of a step | 0.12.0 | its pause has found nothing |
+//! | `pausesOnce` | 0.12.0 | the default pause follows every step that lowers a value |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.
@@ -72,6 +74,8 @@ struct Settings {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_default_pause: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pauses_once: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requests_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verify_startup: Option<StartupMode>,
@@ -101,6 +105,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let verify_startup = policy.verify_startup.take();
     let explicit = std::mem::take(&mut policy.analysis.explicit);
     let chosen = std::mem::take(&mut policy.analysis.chosen);
+    let pauses_once = policy.pauses_once;
     let has_default_pause = policy.pause == Pause::Default;
     Settings {
         policy,
@@ -110,6 +115,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         allow_unhealthy,
         verify,
         has_default_pause,
+        pauses_once,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -129,6 +135,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         allow_unhealthy,
         verify,
         has_default_pause,
+        pauses_once,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -138,6 +145,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
     policy.requests_only = requests_only;
+    policy.pauses_once = pauses_once;
     if has_default_pause {
         policy.pause = Pause::Default;
     }

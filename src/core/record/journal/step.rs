@@ -1,8 +1,10 @@
 //! The recorded history of one step.
 
+use crate::core::analysis::cpu_limit::Throttling;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::Run;
 use crate::core::analysis::measurement::Measurement;
 
 /// The history of a step, for display.
@@ -16,6 +18,8 @@ pub struct StepRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
     pub passed: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttling: Option<Box<Throttling>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "looks")]
     pub measurements: Vec<Measurement>,
@@ -27,6 +31,39 @@ pub struct StepRecord {
 pub enum Approval {
     Pending,
     Granted { by: String },
+}
+
+impl Run {
+    /// The record of a step, created on demand. A step that selects no new pod has one too.
+    pub(super) fn step_record(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
+        let index = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
+            self.steps.push(StepRecord {
+                step,
+                started,
+                pods: 0,
+                at_target: None,
+                approval: None,
+                passed: None,
+                throttling: None,
+                measurements: Vec::new(),
+            });
+            self.steps.len() - 1
+        });
+        &mut self.steps[index]
+    }
+
+    pub(crate) fn is_approved(&self, step: usize) -> bool {
+        self.steps.iter().any(|record| record.step == step && matches!(record.approval, Some(Approval::Granted { .. })))
+    }
+
+    /// The latest finding of a pause.
+    pub(crate) fn throttling(&self) -> Option<&Throttling> {
+        self.steps.iter().rev().find_map(|record| record.throttling.as_deref())
+    }
+
+    pub(crate) fn throttling_after(&self, step: usize) -> Option<&Throttling> {
+        self.steps.iter().find(|record| record.step == step)?.throttling.as_deref()
+    }
 }
 
 impl StepRecord {

@@ -1,5 +1,6 @@
 //! How a run ends (`RunOutcome`) or its process stops early (`StopReason`).
 
+use crate::core::analysis::cpu_limit::Throttling;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
@@ -70,8 +71,12 @@ pub enum StopReason {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lacks_load: bool,
     },
-    /// `--pause manual`: this step passed its checks, and the next one needs approval.
-    AwaitingApproval { step: usize },
+    /// This step passed its checks, and the run needs approval to go on: with `--pause manual`, or after `throttling`.
+    AwaitingApproval {
+        step: usize,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        throttling: Option<Box<Throttling>>,
+    },
     /// A permission was revoked, or the cluster rejects writes.
     Refused { message: String },
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | resizes no pod, and has no analysis | none |
 //! | only raises values, restarts no container, and has no analysis | none |
+//! | follows the first of a run that changes only requests which no HPA measures, restarts nothing, and has no analysis | none |
 //! | any other | one minute |
 //!
 //! A pause that the user has given always applies. So does that of a run that a version before 0.11.0 has started.
@@ -68,7 +69,7 @@ impl Pause {
 }
 
 impl ResizeEffect {
-    /// Both the spec and the status count, because an unfinished resize is still to come.
+    /// Both the spec and the status count, because a resize that the node has accepted is still to come.
     pub(crate) fn on(pod: &PodView, target: &ContainerResources) -> Self {
         let mut effect = Self::Unchanged;
         for (name, values) in target {

@@ -87,6 +87,9 @@ pub struct Policy {
     /// Persist the values even if pods that run with them were OOM-killed or are crash-looping.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_unhealthy: bool,
+    /// Only the first step has the default pause. The preflight sets it.
+    #[serde(skip)]
+    pub pauses_once: bool,
     /// The analysis after each pause. Off by default.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
@@ -118,6 +121,7 @@ impl Default for Policy {
             verify: false,
             verify_startup: None,
             allow_unhealthy: false,
+            pauses_once: false,
             analysis: AnalysisPolicy::default(),
         }
     }
@@ -138,7 +142,9 @@ impl Policy {
     pub(crate) fn min_duration(&self, effects: &[ResizeEffect]) -> Duration {
         let durations = effects.iter().enumerate().map(|(index, effect)| {
             let is_middle = index > 0 && index + 1 < effects.len();
-            if is_middle {
+            if index > 0 && self.pauses_once {
+                self.min_ready
+            } else if is_middle {
                 self.min_step_duration(*effect)
             } else {
                 self.step_duration(*effect, self.analysis.is_enabled())
@@ -151,7 +157,8 @@ impl Policy {
     pub(crate) fn min_duration_for_new_pods(&self, pods: usize, effect: ResizeEffect) -> Duration {
         let counts = self.steps.shares().iter().map(|share| share.of(pods).min(pods)).chain([pods]);
         let steps = counts.filter(|count| *count > 0).collect::<BTreeSet<_>>().len();
-        self.step_duration(effect, false).saturating_mul(u32::try_from(steps).unwrap_or(u32::MAX))
+        let step_duration = if self.pauses_once { self.min_ready } else { self.step_duration(effect, false) };
+        step_duration.saturating_mul(u32::try_from(steps).unwrap_or(u32::MAX))
     }
 
     /// `min_ready`, then the longer of the pause and the analysis window.
@@ -217,6 +224,7 @@ impl PolicyPatch {
         Policy {
             steps: self.steps.clone().unwrap_or(policy.steps),
             pause: self.pause.unwrap_or(policy.pause),
+            pauses_once: policy.pauses_once,
             min_ready: self.min_ready.unwrap_or(policy.min_ready),
             max_in_flight: self.max_in_flight.unwrap_or(policy.max_in_flight),
             max_unavailable: self.max_unavailable.unwrap_or(policy.max_unavailable),

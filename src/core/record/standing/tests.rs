@@ -68,7 +68,7 @@ fn record(runs: &[&str]) -> Record {
 
 fn ending_entries(ending: &str) -> Vec<Entry> {
     let end = |ending| Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() };
-    let (passed, cause) = (Entry::Passed { step: 0 }, Cause::Requested { by: "ana@laptop".into() });
+    let (passed, cause) = (Entry::Passed { step: 0, throttling: None }, Cause::Requested { by: "ana@laptop".into() });
     let start = |is_abort| Entry::RollbackStarted { cause: cause.clone(), is_abort };
     let (abort, undone) =
         (end(RunOutcome::Aborted { by: "ana@laptop".into() }), end(RunOutcome::RolledBack { cause: cause.clone() }));

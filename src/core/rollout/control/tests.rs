@@ -72,7 +72,7 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
 #[case::same_run(1, None, Ok(vec![]))]
 #[case::other_run(2, None, Err(ControlError::RunChanged { confirmed: 2, current: 1, by: "ann@desk".into() }))]
 #[case::other_step(1, Some(1), Err(ControlError::StepChanged { run: 1, confirmed: 1, current: 0 }))]
-#[case::same_step(1, Some(0), Ok(vec![Entry::Passed { step: 0 }]))]
+#[case::same_step(1, Some(0), Ok(vec![Entry::Passed { step: 0, throttling: None }]))]
 fn only_the_confirmed_run_and_step_are_acted_on(
     #[case] run: u32,
     #[case] skipped_step: Option<usize>,
@@ -81,6 +81,7 @@ fn only_the_confirmed_run_and_step_are_acted_on(
     let at_target = Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 2, generations: Generations::default() };
     let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
     let intent = ControlIntent {
+        rejection: None,
         withdraws_nothing: false,
         new_run: None,
         unremovable: ContainerResources::new(),
@@ -122,8 +123,9 @@ fn resume_approves_only_the_confirmed_step(
     #[case] approved_step: Option<usize>,
     #[case] expected: Result<Vec<Entry>, ControlError>,
 ) {
-    let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1 })]);
+    let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1, throttling: None })]);
     let intent = ControlIntent {
+        rejection: None,
         withdraws_nothing: false,
         new_run: None,
         unremovable: ContainerResources::new(),

@@ -1,5 +1,7 @@
 //! What the final check changes in a run's result: its outcome and the pods' states.
 
+use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,6 +19,11 @@ use crate::core::rollout::run_result::{PodResult, RunResult};
 use crate::core::rollout::undo::Undo;
 
 impl RunResult {
+    /// It is not the first of `next`, on which scripts rely to keep the values.
+    pub(crate) fn undo_of_throttling(&self) -> Option<Suggestion> {
+        (self.throttling.is_some() && self.conclusion.is_validated()).then(|| command("rollback", &self.workload))
+    }
+
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
     pub(crate) fn apply_final_check(&mut self, check: FinalCheck, allow_unhealthy: bool) {
         let is_reached = matches!(self.outcome, Outcome::Done(_) | Outcome::Partial(_));

@@ -1,6 +1,7 @@
 //! The members of a fleet, their total change in requests, and the fleet's events and results. Events refer to a
 //! member by its index in `FleetStarted::members`.
 
+use crate::core::analysis::cpu_limit::Throttling;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -301,13 +302,20 @@ pub(crate) struct WorkloadOutcome {
     pub checks: Option<Box<(Checks, CheckScope)>>,
     /// The run was rolled back for harm that nothing ties to its values.
     pub is_cause_unknown: bool,
+    pub throttling: Option<Throttling>,
 }
 
 impl Serialize for WorkloadOutcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let check_scope = self.checks.as_deref().map(|(_, scope)| scope).filter(|scope| !scope.is_empty());
-        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason, check_scope }
-            .serialize(serializer)
+        Fields {
+            exit_code: self.outcome.exit(),
+            outcome: self.outcome.label(),
+            reason: &self.reason,
+            check_scope,
+            throttling: self.throttling.as_ref(),
+        }
+        .serialize(serializer)
     }
 }
 
@@ -321,6 +329,8 @@ struct Fields<'a> {
     reason: &'a Hint,
     #[serde(skip_serializing_if = "Option::is_none")]
     check_scope: Option<&'a CheckScope>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    throttling: Option<&'a Throttling>,
 }
 
 impl WorkloadOutcome {
@@ -336,6 +346,7 @@ impl WorkloadOutcome {
             run: None,
             checks: None,
             is_cause_unknown: false,
+            throttling: None,
         }
     }
 
@@ -381,7 +392,7 @@ impl WorkloadOutcome {
         let findings = findings.chain(result.check_time.clone());
         let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
         let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
-        let reason = parts.collect::<Vec<_>>().join("; ");
+        let reason = parts.chain(result.throttling.iter().map(ToString::to_string)).collect::<Vec<_>>().join("; ");
         let checks = Some(Box::new((result.checks, result.check_scope.clone())));
         Self {
             outcome: result.outcome.clone(),
@@ -397,6 +408,7 @@ impl WorkloadOutcome {
             owner: result.owner.clone(),
             run: Some(result.run),
             checks,
+            throttling: result.throttling.clone(),
             is_cause_unknown: matches!(
                 result.conclusion.cause(),
                 Some(Cause::Inconclusive { cause_unknown: true, .. })

@@ -6,7 +6,7 @@ use rstest::rstest;
 use super::*;
 
 const DONE: Outcome = Outcome::Done(Goal::Validated);
-const PAUSED: Outcome = Outcome::Unfinished(StopReason::AwaitingApproval { step: 0 });
+const PAUSED: Outcome = Outcome::Unfinished(StopReason::AwaitingApproval { step: 0, throttling: None });
 
 fn total_minutes(runs: &[u64], parallel: Parallel) -> u64 {
     let fleet = FleetScheduler::new(vec![ScheduleSlot::default(); runs.len()], parallel.resolve(runs.len()), 0);

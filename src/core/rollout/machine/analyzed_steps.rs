@@ -19,9 +19,19 @@ impl Rollout {
     }
 
     pub(super) fn pause_after(&self, step: usize) -> Duration {
+        if self.run.started.policy.pauses_once && self.has_paused_before(step) {
+            return Duration::ZERO;
+        }
+
         let own = self.run.pods.values().filter(|recorded| recorded.disposition == PodDisposition::Selected { step });
         let effect = ResizeEffect::of_all(own.map(|recorded| recorded.effect));
         self.run.started.policy.pause.after(effect, self.is_analyzed(step) && !self.skips_analysis())
+    }
+
+    fn has_paused_before(&self, step: usize) -> bool {
+        self.run.pods.values().any(|pod| {
+            pod.effect.may_harm() && matches!(pod.disposition, PodDisposition::Selected { step: own } if own < step)
+        })
     }
 
     /// A middle step stands in for a first one that an evaluator has not passed, as when its pod is a standby.

@@ -264,6 +264,7 @@ mod tests {
             superseded_targets: Vec::new(),
             stage,
             steps: vec![StepRecord {
+                throttling: None,
                 step: 0,
                 started: START,
                 pods: 1,

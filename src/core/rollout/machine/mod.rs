@@ -18,6 +18,7 @@ mod figures;
 mod guard;
 pub(crate) mod health;
 pub(crate) mod inspection;
+mod output;
 pub(crate) mod persist;
 pub(crate) mod pods;
 mod progress;
@@ -29,6 +30,7 @@ mod rollback;
 mod stages;
 mod standing;
 mod startup;
+pub mod throttling;
 
 pub(crate) use self::guard::FACTS_LIFETIME;
 pub(crate) use self::reconciler::ReconcileOutput;

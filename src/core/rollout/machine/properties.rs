@@ -172,6 +172,7 @@ impl FakeCluster {
                 Effect::Evict(target) => panic!("unexpected eviction: {target:?}"),
                 Effect::QueryMetrics(queries) => panic!("unexpected queries: {queries:?}"),
                 effect @ (Effect::ReadHazards(_)
+                | Effect::ReadCpu(_)
                 | Effect::Persist(_)
                 | Effect::Adopt(_)
                 | Effect::StopAwaitingDeploy

@@ -13,6 +13,7 @@ use super::analysis::AnalysisProgress;
 use super::current_wait::current_wait;
 use super::early_check::Suspicion;
 use super::guard::Guard;
+pub(crate) use super::output::PendingOutput;
 use super::persist::{RemovedPolicy, RestoreState};
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
@@ -22,22 +23,17 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::pods::throttle::PatchThrottle;
 use super::result::result;
 use super::startup::StartupState;
-use crate::core::analysis::evaluator::QuerySet;
+use super::throttling::ThrottlingLook;
 use crate::core::analysis::verdict::clear_harm::ClearHarm;
-use crate::core::base::level::Level;
 use crate::core::base::time::{ConnectedInstant, Deadlines, elapsed};
+use crate::core::model::pod::PodUid;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
-use crate::core::model::pod::{PodUid, Target};
-use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::capacity::preemption;
 use crate::core::record::journal::{CompactedHistory, Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
-use crate::core::record::persist::PersistRequest;
 use crate::core::record::run::outcome::{Conclusion, StopReason};
 use crate::core::record::run::pod_state::PodState;
-use crate::core::record::startup::trial;
-use crate::core::rollout::adopt;
-use crate::core::rollout::effect::{Effect, HazardQuery, Resize};
+use crate::core::rollout::effect::Effect;
 use crate::core::rollout::event::{Event, PodEvent};
 use crate::core::rollout::machine::figures::FigurePreview;
 use crate::core::rollout::observation::Observation;
@@ -79,6 +75,7 @@ pub struct Rollout {
     pub(super) has_examined_baselines: bool,
     /// `None` if nothing answers its queries, as in an inspection.
     pub(super) guard: Option<Guard>,
+    pub(super) look: Option<ThrottlingLook>,
     /// Since when a requested rollback has had nothing left to restore.
     pub(super) restored_at: Option<ConnectedInstant>,
     /// The pods that were not ready when a requested rollback began.
@@ -114,40 +111,6 @@ pub struct ReconcileOutput {
     pub conclusion: Option<Conclusion>,
 }
 
-/// The output accumulated during a reconcile.
-#[derive(Debug, Default)]
-pub(crate) struct PendingOutput {
-    /// The time of the entries.
-    now: Timestamp,
-    pub entries: Vec<Entry>,
-    pub resizes: Vec<Resize>,
-    pub evictions: Vec<Target>,
-    pub events: Vec<Event>,
-    /// Prometheus queries.
-    pub queries: Option<Vec<QuerySet>>,
-    /// The request to install or reinstall an admission policy.
-    pub persist_request: Option<PersistRequest>,
-    pub adopt_request: Option<adopt::AdoptionRequest>,
-    /// The observation's adoption response has been acted on.
-    pub has_handled_adoption: bool,
-    /// Ends the adoption's wait for another tool to apply the manifest.
-    pub stop_awaiting_deploy: bool,
-    pub startup: Option<trial::Request>,
-    pub hazard_query: Option<HazardQuery>,
-    /// Run-level deadlines. Each pod tracks its own.
-    pub deadlines: Deadlines,
-}
-
-impl PendingOutput {
-    pub(super) fn info(&mut self, message: String) {
-        self.events.push(Event::Notice { level: Level::Info, message: message.into() });
-    }
-
-    pub(super) fn warn(&mut self, message: impl Into<Hint>) {
-        self.events.push(Event::Notice { level: Level::Warning, message: message.into() });
-    }
-}
-
 /// Reconciles once: returns the next rollout and the effects to perform.
 pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> ReconcileOutput {
     let mut out = PendingOutput {
@@ -160,6 +123,9 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
         rollout.startup.receive(observation);
         if let Some(guard) = &mut rollout.guard {
             guard.receive(observation);
+        }
+        if let Some(look) = &mut rollout.look {
+            look.receive(observation);
         }
         rollout.receive_early_check(observation);
         let responded = rollout.handle_responses(observation, &mut out);
@@ -175,19 +141,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     let waiting = current_wait(&rollout, observation, &blockers);
     let deadlines = rollout.counts.deadline.into_iter().chain(out.deadlines.next());
     let next_deadline = deadlines.filter(|deadline| *deadline > observation.connected_now).min();
-    let mut effects = Vec::new();
-    if !out.entries.is_empty() {
-        effects.push(Effect::Record(out.entries));
-    }
-    effects.extend(out.resizes.into_iter().map(Effect::Resize));
-    effects.extend(blockers.by_budget.then_some(Effect::ReadBudgets));
-    effects.extend(out.hazard_query.map(|query| Effect::ReadHazards(Box::new(query))));
-    effects.extend(out.evictions.into_iter().map(Effect::Evict));
-    effects.extend(out.queries.map(Effect::QueryMetrics));
-    effects.extend(out.persist_request.map(|request| Effect::Persist(Box::new(request))));
-    effects.extend(out.adopt_request.map(|request| Effect::Adopt(Box::new(request))));
-    effects.extend(out.startup.map(|request| Effect::Startup(Box::new(request))));
-    effects.extend(out.stop_awaiting_deploy.then_some(Effect::StopAwaitingDeploy));
+    let effects = out.take_effects(blockers.by_budget);
     let conclusion = match &rollout.process {
         ProcessState::Finished(conclusion) => Some(conclusion.clone()),
         ProcessState::Running | ProcessState::AwaitingPersistence | ProcessState::Stopping { .. } => None,
@@ -227,6 +181,7 @@ impl Rollout {
             removed_policy: None,
             has_examined_baselines: false,
             guard: None,
+            look: None,
             restored_at: None,
             unready_before_rollback: None,
         }

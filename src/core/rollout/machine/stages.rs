@@ -1,5 +1,7 @@
 //! Stage transitions of a running rollout: between steps, and to the end. `rollback.rs` has those of a rollback.
 
+use crate::core::analysis::cpu_limit::Throttling;
+use crate::core::rollout::machine::throttling::OnThrottling;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -16,7 +18,7 @@ use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::analysis::verdict::clear_harm::ClearHarm;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod::pod_health::cannot_start;
-use crate::core::record::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
+use crate::core::record::journal::{Entry, Generations, PodDisposition, Stage};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
@@ -208,16 +210,17 @@ impl Rollout {
         }
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
-        let has_elapsed = out.deadlines.has_elapsed(pause_start, self.pause_after(step));
+        let has_elapsed = self.run.is_approved(step) || out.deadlines.has_elapsed(pause_start, self.pause_after(step));
         let skips_pause = has_passed || !(self.has_added_pods(step) || self.owes_analysis(step));
         let is_over = skips_pause || has_elapsed;
-        if !is_over || self.counts.ready < self.counts.selected {
+        let awaits_look = !skips_pause && self.awaits_look(step, pause_start, observation, out);
+        if !is_over || awaits_look || self.counts.ready < self.counts.selected {
             return Progress::Waiting;
         }
         if self.run.awaited_approval().is_some() {
-            self.stop(StopReason::AwaitingApproval { step }, observation);
+            self.stop(StopReason::AwaitingApproval { step, throttling: None }, observation);
         } else if skips_pause {
-            self.pass_step(step, out);
+            self.pass_step(step, None, out);
         } else if self.skips_analysis() || !self.is_analyzed(step) {
             self.pass_if_approved(step, observation, out);
         } else {
@@ -231,19 +234,24 @@ impl Rollout {
     /// With `--pause manual`, stops before more pods are resized. An approved step returns to its pause, so its pods
     /// and metrics are checked again however long the approval took.
     fn pass_if_approved(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let policy = &self.run.started.policy;
-        let is_approved =
-            |record: &StepRecord| record.step == step && matches!(record.approval, Some(Approval::Granted { .. }));
-        if policy.pause == Pause::Manual && self.later_step_adds_pods(step) && !self.run.steps.iter().any(is_approved) {
-            self.stop(StopReason::AwaitingApproval { step }, observation);
+        let throttling = self.take_throttling();
+        let response = throttling.as_ref().and(self.response_to_throttling());
+        if let Some(finding) = throttling.as_ref().filter(|_| response == Some(OnThrottling::Warn)) {
+            out.warn(finding.to_string());
+        }
+
+        let is_manual = self.run.started.policy.pause == Pause::Manual;
+        let needs_approval = is_manual && self.later_step_adds_pods(step) && !self.run.is_approved(step);
+        if needs_approval || response == Some(OnThrottling::Ask) {
+            self.stop(StopReason::AwaitingApproval { step, throttling }, observation);
         } else {
-            self.pass_step(step, out);
+            self.pass_step(step, throttling, out);
         }
     }
 
-    fn pass_step(&mut self, step: usize, out: &mut PendingOutput) {
+    fn pass_step(&mut self, step: usize, throttling: Option<Box<Throttling>>, out: &mut PendingOutput) {
         self.clear_harm = ClearHarm::default();
-        self.record(out, Entry::Passed { step });
+        self.record(out, Entry::Passed { step, throttling });
         let share = selection::share(&self.run, step);
         if !self.has_only_unwell_pods() {
             out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });

@@ -1,6 +1,8 @@
 //! Execution of effects: record writes, patches and queries. A request to stop and lease renewal are still handled
 //! while a record write is pending. No effect runs unless its entry was written.
 
+use crate::core::analysis::cpu_limit::CpuQuery;
+use crate::core::analysis::cpu_limit::CpuReadings;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +65,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
                 Effect::Resize(resize) => self.send_resize(resize),
                 Effect::ReadBudgets => self.read_budgets(),
                 Effect::ReadHazards(query) => self.read_hazard_facts(*query, journal),
+                Effect::ReadCpu(query) => self.read_cpu(*query),
                 Effect::Evict(target) => {
                     self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
                 }
@@ -259,6 +262,15 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
             }
         };
         self.requests.push(send.map(Input::Startup).boxed());
+    }
+
+    fn read_cpu(&mut self, query: CpuQuery) {
+        let source = self.runner.cpu.zip(self.cache.known_workload());
+        let read = async move {
+            let Some((reader, workload)) = source else { return CpuReadings::default() };
+            reader.read(&workload, &query).await
+        };
+        self.requests.push(read.map(Input::Cpu).boxed());
     }
 
     fn read_budgets(&mut self) {

@@ -37,6 +37,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
             Input::Adopted(outcome) => self.adoption_outcome = Some(outcome),
             Input::Startup(response) => self.startup_response = Some(response),
             Input::Hazards(answer) => self.receive_hazard_facts(*answer),
+            Input::Cpu(readings) => self.cpu = Some(readings),
             Input::Probe(result) => self.probe.handle_result(&result, self.runner.clock.now()),
             Input::Budget(requested_at, budget) => self.pdb_cache.store(requested_at, budget),
             Input::Workload(workload, preempted) => {

@@ -8,6 +8,7 @@ mod hazards;
 mod inputs;
 mod takeover;
 
+use crate::core::analysis::cpu_limit::CpuReadings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -87,6 +88,7 @@ enum Input {
     Budget(Instant, Option<DisruptionBudget>),
     /// The results of one batch of Prometheus queries.
     Measured(Vec<CompletedQuery>),
+    Cpu(CpuReadings),
     /// The result of a persistence request.
     Persisted(PersistOutcome),
     Adopted(AdoptionResponse),
@@ -118,6 +120,7 @@ struct ReconcileLoop<'a, S> {
     adoption_outcome: Option<AdoptionResponse>,
     startup_response: Option<trial::Response>,
     readings: Option<Readings>,
+    cpu: Option<CpuReadings>,
 
     pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.
@@ -239,6 +242,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             adoption_outcome: None,
             startup_response: None,
             readings: None,
+            cpu: None,
             pdb_cache: PdbCache::new(),
             preemptions: None,
             renewal: PeriodicTask::at(lease.next_renewal()),
@@ -392,7 +396,8 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
         let persist_outcome = self.persist_outcome.take_if(|_| is_connected);
         let adoption = self.adoption_outcome.take_if(|_| is_connected);
         let readings = self.readings.take_if(|_| is_connected);
-        Observation { measured, persist_outcome, adoption, startup, readings, ..self.observation(responses) }
+        let cpu = self.cpu.take();
+        Observation { measured, persist_outcome, adoption, startup, readings, cpu, ..self.observation(responses) }
     }
 
     fn outage(&self) -> Option<&ApiOutage> {

@@ -182,7 +182,7 @@ impl Story {
         if verb == "abort" {
             return self.end(RunOutcome::Aborted { by: "ann@desk".into() });
         }
-        self.write(vec![Entry::Passed { step: 0 }]);
+        self.write(vec![Entry::Passed { step: 0, throttling: None }]);
         if verb == "adopt" {
             self.edit_template(setting);
         }

@@ -102,7 +102,8 @@ impl Rollout {
         }
 
         let effect = ResizeEffect::of_all(self.adoption_pods().map(|(uid, _)| self.run.pods[uid].effect));
-        self.run.started.policy.pause.after(effect, false)
+        let policy = &self.run.started.policy;
+        if policy.pauses_once { Duration::ZERO } else { policy.pause.after(effect, false) }
     }
 
     /// Whether the process restores the new pods before it stops for this reason.

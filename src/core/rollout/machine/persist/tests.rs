@@ -47,7 +47,7 @@ fn validated_run(persist: Persist) -> Rollout {
         Entry::RunStarted(Box::new(started)),
         Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![selected] },
         Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 1, generations: Generations::default() },
-        Entry::Passed { step: 0 },
+        Entry::Passed { step: 0, throttling: None },
     ];
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
     Rollout::new(web(), Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap(), SERVER_MINOR)
@@ -74,6 +74,7 @@ fn written(output: &ReconcileOutput) -> Vec<&'static str> {
         Effect::Resize(_)
         | Effect::ReadBudgets
         | Effect::ReadHazards(_)
+        | Effect::ReadCpu(_)
         | Effect::Evict(_)
         | Effect::QueryMetrics(_)
         | Effect::Persist(_)
