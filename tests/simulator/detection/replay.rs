@@ -43,6 +43,8 @@ pub struct Replayed {
     /// What stopped or held the run.
     pub cause: String,
     pub took: Duration,
+    /// The look at the end of the pause has flagged the CPU limit.
+    pub is_flagged: bool,
 }
 
 fn duration(milliseconds: i64) -> Duration {
@@ -51,6 +53,10 @@ fn duration(milliseconds: i64) -> Duration {
 
 impl Replay<'_> {
     pub async fn run(&self) -> Replayed {
+        self.run_with("--analyze auto").await
+    }
+
+    pub async fn run_with(&self, flags: &str) -> Replayed {
         let (clock, name) = (WallClock::new(), &self.recording.workload);
         let sandbox = monitored_sandbox("16", "64Gi").await;
         let lead = POD_AGE_MS - self.recording.start;
@@ -62,7 +68,7 @@ impl Replay<'_> {
 
         let (before, started) = (resources_of_pods(&sandbox), Instant::now());
         let rollout = Launch::new(1, &clock, std::slice::from_ref(&sandbox)).start(&format!(
-            "rollout deployment/{name} --set app={} --analyze auto --steps 1 --yes -o json \
+            "rollout deployment/{name} --set app={} {flags} --steps 1 --yes -o json \
              --prometheus-service monitoring/prometheus:web",
             self.values
         ));
@@ -84,7 +90,7 @@ impl Replay<'_> {
         };
         let result = output.stdout.lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
         let cause = if exit_code == 7 { "refused".to_owned() } else { cause(&result) };
-        Replayed { ending, cause, took: started.elapsed() }
+        Replayed { ending, cause, took: started.elapsed(), is_flagged: result.get("throttling").is_some() }
     }
 
     /// Returns the name and UID of each pod, the canary first.

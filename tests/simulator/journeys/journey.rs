@@ -97,7 +97,7 @@ impl Journey {
         Box::pin(self.answering("n\n", line, expected_code)).await;
     }
 
-    async fn answering(&mut self, answer: &str, line: &str, expected_code: u8) -> Output {
+    pub async fn answering(&mut self, answer: &str, line: &str, expected_code: u8) -> Output {
         let deploys_before = self.deploys();
         let (code, output) = self.spawn(line, answer).finish().await;
         if let Some((_, file)) = line.split_once(" > ") {
