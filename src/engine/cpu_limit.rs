@@ -16,8 +16,8 @@ use crate::core::base::time::elapsed;
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::metrics::Metrics;
-use crate::metrics::current_set;
+use crate::core::record::journal::Record;
+use crate::metrics::{Metrics, current_set};
 
 /// The rest of [`READ_TIME`] is for the metrics API.
 const PROMETHEUS_TIME: Duration = Duration::from_millis(1500);
@@ -26,8 +26,16 @@ const PROMETHEUS_TIME: Duration = Duration::from_millis(1500);
 #[derive(Clone, Default)]
 pub struct CpuSources {
     /// An unconfigured one is discovered. `None` if the user has not agreed to send its credentials.
-    pub(crate) prometheus: Option<PrometheusSource>,
-    pub(crate) usage_before_run: CurrentUsage,
+    prometheus: Option<PrometheusSource>,
+    usage_before_run: CurrentUsage,
+    /// Earlier samples may show the limit of that run, and not the one that this run replaces.
+    end_of_previous_run: Option<Timestamp>,
+}
+
+impl CpuSources {
+    pub(crate) fn new(prometheus: Option<PrometheusSource>, record: &Record, usage_before_run: CurrentUsage) -> Self {
+        Self { prometheus, usage_before_run, end_of_previous_run: record.end_of_previous_run() }
+    }
 }
 
 pub struct CpuReader<'a> {
@@ -58,10 +66,11 @@ impl<'a> CpuReader<'a> {
     async fn ask_prometheus(&self, query: &CpuQuery) -> Option<CpuReadings> {
         let source = self.found.get_or_init(|| self.find_prometheus(&query.pods.workload)).await.as_ref()?;
         let now = self.preflight.clock.now();
-        let since_resize = Duration::from_secs(elapsed(query.resized_at, now).as_secs()).min(BASELINE_WINDOW);
+        let since_resize = window(query.resized_at, now);
+        let before_run = self.sources.end_of_previous_run.map(|end| window(end, query.run_started_at));
 
         let (before_run, since_resize) = tokio::join!(
-            self.samples(source, query, query.run_started_at, BASELINE_WINDOW),
+            self.samples(source, query, query.run_started_at, before_run.unwrap_or(BASELINE_WINDOW)),
             self.samples(source, query, now, since_resize)
         );
         Some(CpuReadings { before_run: before_run?, since_resize: since_resize.filter(|samples| !samples.is_empty())? })
@@ -108,4 +117,9 @@ impl<'a> CpuReader<'a> {
         }
         Some(CpuReadings { before_run: CpuSamples::of_usage(&self.sources.usage_before_run), since_resize })
     }
+}
+
+/// In whole seconds, and never empty.
+fn window(start: Timestamp, end: Timestamp) -> Duration {
+    Duration::from_secs(elapsed(start, end).as_secs().max(1)).min(BASELINE_WINDOW)
 }

@@ -5,18 +5,17 @@ use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
 use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::model::resources::{Setting, format_values};
+use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::hazards::{Evidence, Hazard};
+use crate::core::record::journal::{Run, RunTask};
 use crate::core::record::standing::timeline::Author;
+use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
+use crate::core::rollout::fleet::approval::Incomplete;
 use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
 use crate::render::decreases;
 use crate::render::rollout::shown_steps::ShownSteps;
-
-use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
-use crate::core::model::workload::WorkloadRef;
-use crate::core::record::journal::{Run, RunTask};
-use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
-use crate::core::rollout::fleet::approval::Incomplete;
 use crate::render::value_change::ValueChange;
 
 const fn label_of(action: ControlAction) -> &'static str {
@@ -82,7 +81,8 @@ pub(crate) fn rollback_warnings(run: &Run, undo: &Undo) -> Vec<String> {
             warnings.push(format!("no resize can remove {}: revert that in git", format_values(&added)));
         }
     }
-    if undo.is_traceless && run.is_ended() && !undo.decreases().is_empty() {
+    let is_traceless = undo.is_traceless && undo.unremovable_values().is_empty();
+    if is_traceless && run.is_ended() && !undo.decreases().is_empty() {
         warnings.push("no pod has the run's values, and another decrease stays".to_owned());
     }
     warnings.extend(reverted_cuts_note(undo));
@@ -130,9 +130,11 @@ fn changes_after_raises(action: ControlAction, run: &Run, hazards: &[Hazard]) ->
 }
 
 pub(crate) fn throttling_prompt(finding: &Throttling) -> Prompt {
-    Prompt::new(format!("The CPU limit of {} slows the resized pods down.", finding.limit))
+    let effect = if finding.percent.is_some() { "slows the resized pods down" } else { "leaves the pods no room" };
+    let refusal = if finding.is_added { "stop; only replacing a pod removes its limit" } else { "roll back" };
+    Prompt::new(format!("The CPU limit of {} {effect}.", finding.limit))
         .field("y", "keep that limit, and go on")
-        .field("N", "roll back")
+        .field("N", refusal)
         .else_rolling_back()
 }
 

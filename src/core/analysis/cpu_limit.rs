@@ -26,6 +26,9 @@ pub(crate) const BASELINE_WINDOW: Duration = Duration::from_mins(5);
 /// A rise of at most this many percentage points is noise.
 const SAME_THROTTLING: u64 = 10;
 
+/// A container that uses less of its limit than this was not held back by it.
+const PINNED_PERCENT: u64 = 97;
+
 /// One container of one pod.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CpuSample {
@@ -63,6 +66,9 @@ pub struct Throttling {
     pub pods: usize,
     /// Their mean share of throttled periods. `None` if only their usage is known, which is at the limit.
     pub percent: Option<u64>,
+    /// They had no limit before, and no resize can remove one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_added: bool,
 }
 
 impl CpuSample {
@@ -76,7 +82,10 @@ impl CpuSample {
 
     /// Whether the container is held back by `limit`, and was not already held back as much by `old_limit`.
     pub(crate) fn is_newly_held_back(self, limit: u64, before: Self, old_limit: Option<u64>) -> bool {
-        let was_at_limit = old_limit.is_some_and(|old| before.is_at(old));
+        let was_at_limit = old_limit.is_some_and(|old| match before.millicores {
+            Some(used) => used * 100 >= old * PINNED_PERCENT,
+            None => self.is_at(old),
+        });
         match (self.heavy_throttling(), before.throttled_percent) {
             (Some(now), Some(before)) => now > before + SAME_THROTTLING,
             (Some(_), None) => !was_at_limit,
@@ -142,11 +151,11 @@ impl CpuSamples {
 
 impl Throttling {
     /// `None` without samples.
-    pub(crate) fn of(container: &str, limit: u64, held_back: &[CpuSample]) -> Option<Self> {
+    pub(crate) fn of(container: &str, limit: u64, is_added: bool, held_back: &[CpuSample]) -> Option<Self> {
         let shares = held_back.iter().filter_map(|sample| sample.heavy_throttling()).collect::<Vec<_>>();
         let percent = shares.iter().sum::<u64>().checked_div(shares.len() as u64);
         let pods = if percent.is_some() { shares.len() } else { held_back.len() };
-        (pods > 0).then(|| Self { container: container.into(), limit: Millicores::new(limit), pods, percent })
+        (pods > 0).then(|| Self { container: container.into(), limit: Millicores::new(limit), pods, percent, is_added })
     }
 
     /// What follows "is" or "are".
@@ -190,8 +199,16 @@ mod tests {
     #[case::at_the_limit(using(200), using(95), true)]
     #[case::below_the_limit(using(80), using(80), false)]
     #[case::at_both_limits(using(490), using(99), false)]
+    #[case::only_near_the_old_limit(using(460), using(99), true)]
     #[case::no_answer(using(200), UNKNOWN, false)]
     fn only_new_trouble_counts(#[case] before: CpuSample, #[case] now: CpuSample, #[case] counts: bool) {
         assert_eq!(now.is_newly_held_back(100, before, Some(500)), counts);
+    }
+
+    /// A resumed run no longer has the usage from before its start.
+    #[test]
+    fn a_slight_cut_does_not_count_without_a_history() {
+        assert!(!using(290).is_newly_held_back(290, UNKNOWN, Some(300)));
+        assert!(using(25).is_newly_held_back(25, UNKNOWN, Some(300)));
     }
 }

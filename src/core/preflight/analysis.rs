@@ -1,7 +1,5 @@
 //! The checks that a run uses, and the suggestion to add them to a run that lowers a value.
 
-use crate::core::model::workload::ConflictingController;
-use crate::core::record::run::pause::Pause;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -14,7 +12,9 @@ use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
 use crate::core::analysis::usage::UsageRisk;
 use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::ConflictingController;
 use crate::core::record::journal::Reference;
+use crate::core::record::run::pause::Pause;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
@@ -63,7 +63,7 @@ impl PreflightReport {
 
         let cuts = self.lowered_values(spec);
         let is_measured = self.workload.conflicting_controllers.iter().any(|controller| {
-            matches!(controller, ConflictingController::Hpa(hpa) if hpa.targets.iter().any(|one| cuts.contains(&one.key)))
+            matches!(controller, ConflictingController::Hpa(hpa) if hpa.targets.iter().any(|one| self.plan.changes(one.key)))
         });
         let only_cuts_requests =
             !cuts.is_empty() && cuts.iter().all(|key| !key.is_limit()) && self.plan.changes_only_requests();

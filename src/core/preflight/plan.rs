@@ -13,7 +13,6 @@
 //! - no capacity for one more pod afterwards. This honors cordons, taints and `nodeSelector`, but not affinity. It is
 //!   skipped for DaemonSets, Jobs and pods that can preempt, and with a node autoscaler or more than 50 nodes.
 
-use crate::core::model::pod::stalled_resize::accepted_resources;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +21,11 @@ use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
 use super::reversibility::{IrreversibleChange, can_lower_memory_limit, irreversible_in_container};
 use crate::core::model::pod::ineligible::IneligibleReason;
-use crate::core::model::pod::pod_level;
-use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::pod::stalled_resize::accepted_resources;
+use crate::core::model::pod::{ContainerView, PodUid, PodView, pod_level};
 use crate::core::model::recommendation::stable_hash;
 use crate::core::model::recommendation::steps::Share;
-use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
+use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::pause::ResizeEffect;
@@ -260,6 +259,10 @@ impl Plan {
             *effect = eligible.effect.max(*effect);
         }
         policy.min_duration(&effects.into_values().collect::<Vec<_>>())
+    }
+
+    pub(crate) fn changes(&self, key: ResourceKey) -> bool {
+        self.eligible().any(|(_, eligible)| eligible.changes.settings().any(|change| change.slot.key == key))
     }
 
     /// Whether no limit changes, and no container restarts.

@@ -88,6 +88,7 @@ impl PreflightReport {
         if is_new_run {
             warnings.add(recommender::injected_warning(workload, target));
             warnings.add_as(WarningKind::Usage, self.usage_above_other_values(spec));
+            warnings.add_as(WarningKind::Usage, self.record.throttling_warning(target));
         }
         warnings.add_as(WarningKind::Usage, hazards::warnings(of_usage, path));
         if is_new_run {

@@ -11,13 +11,12 @@ mod startup;
 mod usage;
 mod verify;
 
-pub(crate) use self::analysis::find_http_source;
-pub use self::analysis::skew;
-pub(crate) use self::permissions::run_permissions;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub(crate) use self::analysis::find_http_source;
+pub use self::analysis::skew;
+pub(crate) use self::permissions::run_permissions;
 use super::{EngineError, Journal};
 use crate::clock::Clock;
 use crate::cluster::client::connection::Connection;
@@ -28,18 +27,15 @@ use crate::cluster::eviction::nodes::detached_pods;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
-use crate::cluster::resources::namespaces;
-use crate::cluster::resources::node_autoscalers;
 use crate::cluster::resources::quotas::quotas;
+use crate::cluster::resources::{namespaces, node_autoscalers};
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle};
-
 use crate::core::eviction::mode::Mode;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
-use crate::core::preflight::capacity::surge;
-use crate::core::preflight::capacity::{NodeCapacity, NodeDetail};
+use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, surge};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
@@ -136,11 +132,7 @@ impl PreflightRunner<'_> {
         depth: PreflightDepth,
     ) -> Result<(PreflightReport, Version), PreflightFailure> {
         let reference = &spec.recommendation.workload;
-        if depth == PreflightDepth::Run {
-            // Checked first, so that a single error names every missing permission.
-            self.require_run_permissions(spec).await?;
-        }
-        let mut workload = self.workload(reference).await?;
+        let mut workload = self.permitted_workload(spec, depth).await?;
         let controllers = self.cluster.conflicting_controllers(reference);
         let (controllers, pods, record) =
             tokio::join!(controllers, self.cluster.cached_pods(&workload), self.record(&workload, depth));
@@ -153,12 +145,11 @@ impl PreflightRunner<'_> {
         let before = safety.by_hand.pods_before(&pods, &workload.template);
         let plan_before = (!safety.by_hand.cuts.is_empty()).then(|| self.plan(&workload, &before, spec, &policy));
         let plan = self.plan(&workload, &pods, spec, &policy);
-        let (read, namespace) = (&self.connection.read, &reference.namespace);
         let (dry_runs, nodes, quotas, node_autoscaler, runtimes, usage) = tokio::join!(
             self.dry_runs(&workload, &plan, &pods, depth),
-            self.node_capacity(namespace, &plan),
-            quotas(read, namespace),
-            node_autoscalers::of_cluster(read, self.clock.now()),
+            self.node_capacity(&reference.namespace, &plan),
+            quotas(&self.connection.read, &reference.namespace),
+            node_autoscalers::of_cluster(&self.connection.read, self.clock.now()),
             self.runtimes(&workload, plan_before.as_ref().unwrap_or(&plan), &before, &record, &mut warnings),
             Box::pin(self.current_usage(&workload, &before, spec, depth))
         );
@@ -193,13 +184,21 @@ impl PreflightRunner<'_> {
             input_warnings: warnings,
         };
         self.check_plan(&mut preflight, spec, pods, depth).await?;
-        preflight.notices.extend(
-            usage
-                .err()
-                .filter(|reason| preflight.usage.is_empty() && !reason.is_failed_read())
-                .map(|reason| reason.to_string()),
-        );
+        let gap = usage.err().filter(|reason| preflight.usage.is_empty() && !reason.is_failed_read());
+        preflight.notices.extend(gap.map(|reason| reason.to_string()));
         Ok((preflight, record_version))
+    }
+
+    /// The permissions come first, so that a single error names all that are missing.
+    async fn permitted_workload(
+        &self,
+        spec: &RunSpec,
+        depth: PreflightDepth,
+    ) -> Result<WorkloadView, PreflightFailure> {
+        if depth == PreflightDepth::Run {
+            self.require_run_permissions(spec).await?;
+        }
+        self.workload(&spec.recommendation.workload).await
     }
 
     fn plan(&self, workload: &WorkloadView, pods: &[PodView], spec: &RunSpec, policy: &Policy) -> Plan {

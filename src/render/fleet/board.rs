@@ -55,6 +55,8 @@ struct Row {
 
 /// Width of the progress bar.
 const BAR_WIDTH: usize = 20;
+/// The latest ones are shown at once. All follow the board.
+const MAX_WARNINGS: usize = 3;
 const MAX_NAME_WIDTH: usize = 48;
 
 impl Row {
@@ -210,6 +212,11 @@ impl LiveView for Board {
         let mut lines = vec![self.progress_line(started, now)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
+        }));
+        lines.extend(self.warnings.iter().rev().take(MAX_WARNINGS).rev().map(|warning| {
+            let name = member_name(&started.members[warning.member], is_multi_context(&started.members));
+            let text = format!(" {name}: {}", warning.text.render(usize::MAX, false));
+            Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, text)
         }));
         let footer = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
         // One line is reserved for the footer.

@@ -5,6 +5,7 @@ mod decreases;
 mod json;
 #[cfg(test)]
 mod narrow_tests;
+mod next_commands;
 mod plain;
 mod plan;
 mod summary;

@@ -6,11 +6,12 @@ use super::caveats::{Caveats, Detail, ONE_REPLICA};
 use super::wording;
 use crate::core::analysis::caveat::OptionalCheck;
 use crate::core::model::resources::ResourceKey;
+use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::PreflightReport;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::evidence::{CheckResult, Checks};
-use crate::core::record::run::outcome::{Conclusion, StopReason};
+use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::standing::lowered;
 use crate::core::record::startup::trial::TrialLog;
 use crate::core::rollout::fleet::FleetMember;
@@ -180,7 +181,11 @@ pub(crate) fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
 pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<Diagnostic> {
     let lacks_metrics = result.checks.metrics == CheckResult::NotChecked && result.check_scope.is_empty();
     let is_kept_unchecked = lacks_metrics && result.conclusion.is_validated();
-    result.next.iter().find(|command| command.measures() || (is_kept_unchecked && command.is_follow_up()))?;
+    let is_persisted = result.conclusion == Conclusion::Ended(RunOutcome::Persisted);
+    let can_check = |command: &Suggestion| command.measures() || (is_kept_unchecked && command.is_follow_up());
+    if !(is_kept_unchecked && is_persisted) && !result.next.iter().any(can_check) {
+        return None;
+    }
 
     let cuts = lowered(&result.target, result.pods.iter().map(|pod| &*pod.baseline));
     let mut keys = cuts.settings().map(|cut| cut.slot.key).collect::<BTreeSet<_>>();

@@ -6,19 +6,17 @@ use super::takeover::{Reply, confirm_takeover};
 use super::{Operation, Preflight, Prepared, Setting, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
-use crate::cli::ui::confirm::can_prompt;
-use crate::cli::ui::confirm::confirm_interruptibly;
+use crate::cli::ui::confirm::{can_prompt, confirm_interruptibly};
 use crate::cli::ui::streams::{has_said, say, write_stderr};
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
-use crate::core::rollout::machine::throttling::OnThrottling;
-use crate::render::control;
-
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::{FleetMember, WorkloadOutcome};
+use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::core::rollout::outcome::Outcome;
 use crate::error::CommandResult;
+use crate::render::control;
 use crate::render::term::mode::OutputFlag;
 
 impl Target<'_> {
@@ -65,7 +63,7 @@ impl Target<'_> {
             ControlRequest { prometheus, rejects_throttling, ..ControlRequest::new(ControlAction::Resume, &args) };
         let operation = Operation::Control(request, self.workload().clone().into());
         let resume = Target { setting: self.setting, ..Target::new(self.session, operation) };
-        resume.preflight_and_confirm(None, None, None).await
+        Box::pin(resume.preflight_and_confirm(None, None, None)).await
     }
 
     /// Leaves out what the `confirmed` plan has warned of.

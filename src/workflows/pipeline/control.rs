@@ -8,6 +8,7 @@ use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::contains_values;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -67,6 +68,7 @@ impl From<WorkloadRef> for ControlTarget {
 
 /// The parsed command line of any of the three commands.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent parts of a command line")]
 pub(crate) struct ControlRequest<'a> {
     pub action: ControlAction,
     pub args: &'a ControlArgs,
@@ -279,7 +281,7 @@ impl<'a> ControlRequest<'a> {
         let changes_nothing =
             intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();
         let intent = intent.rejecting(run.throttling().filter(|_| self.rejects_throttling).cloned());
-        let cpu_sources = CpuSources { prometheus: self.prometheus_of(&run, session, warn), ..CpuSources::default() };
+        let cpu_sources = CpuSources::new(self.prometheus_of(&run, session, warn), &record, CurrentUsage::default());
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         warnings.extend(findings.warnings());
         let hazards = findings.hazards;

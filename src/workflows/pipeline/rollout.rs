@@ -1,7 +1,5 @@
 //! The preflight and the prompt of a rollout.
 
-use crate::core::rollout::machine::throttling::OnThrottling;
-use crate::engine::cpu_limit::CpuSources;
 use tokio::time::Instant;
 
 use super::credentials::CredentialGuard;
@@ -23,7 +21,9 @@ use crate::core::record::run::pause::Pause;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::core::rollout::intent::RunIntent;
+use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::engine::RunRequest;
+use crate::engine::cpu_limit::CpuSources;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
 use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
@@ -85,9 +85,8 @@ pub(crate) async fn preflight(
         say_notes(session, spec, &report);
     }
 
-    let reference = spec.recommendation.workload.clone();
     let guard = CredentialGuard::of_rollout(session, args, spec, warn);
-    let metrics = guard.metrics(&report.analysis(spec), &reference)?;
+    let metrics = guard.metrics(&report.analysis(spec), &spec.recommendation.workload)?;
     warn_of_ignored_settings(spec, &report, warn);
 
     let mut prompt = prompt(session, spec, &report);
@@ -108,6 +107,7 @@ pub(crate) async fn preflight(
         }
     }
 
+    let cpu_sources = CpuSources::new(guard.if_trusted(&spec.policy.analysis.prometheus), &report.record, report.usage);
     let request = RunRequest {
         workload: report.workload,
         read_at,
@@ -121,10 +121,7 @@ pub(crate) async fn preflight(
         hazards: report.hazards,
         is_confirmed_at_prompt: false,
         on_throttling: OnThrottling::Warn,
-        cpu_sources: CpuSources {
-            prometheus: guard.if_trusted(&spec.policy.analysis.prometheus),
-            usage_before_run: report.usage,
-        },
+        cpu_sources,
     };
     let warnings = warnings.into_texts();
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing: false })))

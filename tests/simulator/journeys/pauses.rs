@@ -51,11 +51,43 @@ async fn a_script_keeps_its_result_and_learns_of_the_throttling() {
     insta::assert_snapshot!(journey.transcript());
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_throttling_of_an_undone_run_does_not_excuse_the_next_one() {
+    let mut journey = demanding("100m", true).await;
+    journey.kapr(&format!("{CAP} --steps 100% --pause 5m --yes"), 0).await;
+    journey.kapr("rollback deployment/api --yes", 0).await;
+
+    let result = journey.json("rollout deployment/api --limits cpu=40m --steps 100% --yes").await;
+    assert!(result["throttling"]["percent"].is_u64(), "{result}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finding_is_repeated_before_its_limit_is_kept() {
+    let mut journey = demanding("100m", true).await;
+    journey.json(&format!("{CAP} --yes")).await;
+    journey.decline("adopt deployment/api", 0).await;
+    journey.kapr(&format!("{CAP} --persist adopt --yes"), 0).await;
+    insta::assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_added_limit_is_undone_by_an_eviction() {
+    let manifest = deployment("api", 2).replace(RESOURCES, "{requests: {cpu: 10m}}").replace("20m", "100m");
+    let mut journey = Journey::start(&[manifest]).await;
+
+    let result = journey.json(&format!("{CAP} --allow-one-way --yes")).await;
+    let undo =
+        result["next"].as_array().unwrap().iter().filter_map(|next| next.as_str()?.strip_prefix("kubectl kapr evict"));
+    journey.kapr(&format!("evict{} --yes", undo.collect::<String>()), 0).await;
+    assert_eq!(capped_pods(&journey), 0);
+}
+
 #[rstest]
 #[case::prometheus("100m", true, "", Some(true))]
 #[case::the_metrics_api("100m", false, "", Some(false))]
 #[case::a_harmless_limit("5m", true, "", None)]
 #[case::a_harmless_limit_in_the_metrics_api("5m", false, "", None)]
+#[case::only_near_the_limit_before("275m", false, "", Some(false))]
 #[case::throttled_before("4000m", true, "", None)]
 #[case::at_the_limit_before("4000m", false, "", None)]
 #[case::no_pause("100m", true, "--pause 0s", None)]
@@ -109,6 +141,7 @@ enum Autoscaler {
 #[case::a_request("--requests cpu=50m", Autoscaler::None, 1)]
 #[case::a_request_beside_an_hpa("--requests memory=60Mi", Autoscaler::OnCpu, 1)]
 #[case::the_request_of_an_hpa("--requests cpu=50m", Autoscaler::OnCpu, 3)]
+#[case::a_raise_for_an_hpa("--requests cpu=150m,memory=60Mi", Autoscaler::OnCpu, 3)]
 #[case::an_hpa_may_exist("--requests cpu=50m", Autoscaler::Unlisted, 3)]
 #[case::a_limit_too("--requests cpu=50m --limits memory=200Mi", Autoscaler::None, 3)]
 #[case::an_explicit_pause("--requests cpu=50m --pause 1m", Autoscaler::None, 3)]
@@ -119,7 +152,7 @@ async fn a_lower_request_pauses_once(#[case] flags: &str, #[case] autoscaler: Au
         Autoscaler::None => {}
         Autoscaler::OnCpu => journey.apply("An HPA measures the CPU request.", HPA).await,
         Autoscaler::Unlisted => {
-            journey.sandbox.deny(vec![DenyRule::new("list", "autoscaling", "horizontalpodautoscalers", "")])
+            journey.sandbox.deny(vec![DenyRule::new("list", "autoscaling", "horizontalpodautoscalers", "")]);
         }
     }
 

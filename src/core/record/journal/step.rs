@@ -1,11 +1,14 @@
 //! The recorded history of one step.
 
-use crate::core::analysis::cpu_limit::Throttling;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::Run;
+use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::analysis::measurement::Measurement;
+use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::quantity::Millicores;
+use crate::core::record::journal::{ContainerResources, Record};
 
 /// The history of a step, for display.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -31,6 +34,22 @@ pub struct StepRecord {
 pub enum Approval {
     Pending,
     Granted { by: String },
+}
+
+impl Record {
+    /// The end of the last run that is over, other than the one that is being resumed.
+    pub(crate) fn end_of_previous_run(&self) -> Option<Timestamp> {
+        let ended = self.run.as_ref().filter(|run| run.is_ended()).map(|run| run.last_entry_at);
+        ended.or_else(|| Some(self.compacted.runs.last()?.ended))
+    }
+
+    /// What the last run has found about a limit that the pods still have, and that is among `values`.
+    pub(crate) fn throttling_warning(&self, values: &ContainerResources) -> Option<String> {
+        let run = self.run.as_ref().filter(|run| run.is_validated())?;
+        let finding = run.throttling()?;
+        let limit = values.get(&*finding.container)?.get(ResourceKey::LimitsCpu)?;
+        (Millicores::new(limit) == finding.limit).then(|| format!("run {} has found that {finding}", run.started.run))
+    }
 }
 
 impl Run {

@@ -104,6 +104,7 @@ impl Adoptable {
             .chain(startup_warning.as_ref().map(ToString::to_string))
             .chain(replacement_warning(&replaced))
             .chain(recheck::describe(&unhealthy))
+            .chain(record.throttling_warning(target))
             .map(Warning::Sentence)
             .collect::<Vec<_>>();
         let waits_for_external_apply = options.hold_timeout.is_some();

@@ -1,7 +1,5 @@
 //! What the final check changes in a run's result: its outcome and the pods' states.
 
-use crate::core::model::suggestion::Suggestion;
-use crate::core::model::suggestion::command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,11 +7,14 @@ use super::FinalCheck;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
+use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::record::evidence::CheckResult;
 use crate::core::record::evidence::oom::describe_kills;
 use crate::core::record::evidence::problem::{MAX_LISTED_PODS, NamedPod, Problem};
 use crate::core::record::journal::OomKill;
+use crate::core::record::run::outcome::Conclusion;
 use crate::core::record::run::pod_state::PodState;
+use crate::core::rollout::final_check::RunOutcome;
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::{PodResult, RunResult};
 use crate::core::rollout::undo::Undo;
@@ -21,7 +22,14 @@ use crate::core::rollout::undo::Undo;
 impl RunResult {
     /// It is not the first of `next`, on which scripts rely to keep the values.
     pub(crate) fn undo_of_throttling(&self) -> Option<Suggestion> {
-        (self.throttling.is_some() && self.conclusion.is_validated()).then(|| command("rollback", &self.workload))
+        let finding = self.throttling.as_ref().filter(|_| self.conclusion.is_validated())?;
+        if !finding.is_added || self.conclusion != Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) {
+            return Some(command("rollback", &self.workload));
+        }
+
+        let evict = Suggestion::kapr("evict").in_namespace(&self.workload.namespace);
+        let resized = self.pods.iter().filter(|pod| pod.state == PodState::Ready);
+        Some(resized.fold(evict, |evict, pod| evict.operand(format!("pod/{}", pod.name))))
     }
 
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.

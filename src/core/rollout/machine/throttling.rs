@@ -48,7 +48,7 @@ fn is_tightened(pod: &RecordedPod, limit: &Setting) -> bool {
 }
 
 impl Rollout {
-    /// `None` if nothing answers its queries.
+    /// Pass `None` if the caller does not answer a [`CpuQuery`]. The run then makes no look.
     #[must_use]
     pub(crate) fn looking_at_throttling(mut self, response: Option<OnThrottling>) -> Self {
         self.look = response.map(|response| ThrottlingLook { response, pause: None, readings: None });
@@ -117,7 +117,8 @@ impl Rollout {
             let now = readings.since_resize.get(&pod.name, container);
             now.is_newly_held_back(limit.amount, before, old_limit(pod, container)).then_some(now)
         });
-        Throttling::of(container, limit.amount, &held_back.collect::<Vec<_>>())
+        let is_added = self.run.pods.values().all(|pod| old_limit(pod, container).is_none());
+        Throttling::of(container, limit.amount, is_added, &held_back.collect::<Vec<_>>())
     }
 
     /// Only the first finding of a run gets a response.
