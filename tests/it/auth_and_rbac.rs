@@ -56,8 +56,11 @@ async fn missing_for(kubeconfig: &std::path::Path, namespace: &str, user: &str) 
 }
 
 /// Permissions that are checked cluster-wide, so a `RoleBinding` cannot grant them.
-const CLUSTER_SCOPED: [&str; 12] = [
+const CLUSTER_SCOPED: [&str; 15] = [
     "list namespaces",
+    "get namespaces kube-system",
+    "get configmaps cluster-autoscaler-status",
+    "list services",
     "get nodes",
     "list pods",
     "list events",
@@ -102,6 +105,8 @@ async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
         "list scaledobjects.keda.sh",
         "list rollouts.argoproj.io",
         "list pods.metrics.k8s.io",
+        "list evictionrequests.lifecycle.k8s.io",
+        "list evictions.lifecycle.k8s.io",
     ];
     wait_missing(&kubeconfig, &name, "kapr-ann", &[&not_in_admin_role[..], &CLUSTER_SCOPED[..]].concat()).await;
 
