@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::ClusterError;
 use super::client::connection::Connection;
+use crate::cluster::cache::list_watch::each_item;
 use crate::core::model::workload::managed_by::ReleaseValues;
 use crate::core::rollout::adopt::chart_keys::{InstalledRelease, RenderedObject};
 
@@ -23,9 +24,21 @@ const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
 /// A release Secret may have a megabyte.
 const RELEASES_PER_PAGE: u32 = 50;
+const OWNERS_PER_PAGE: u32 = 100;
 
 /// How far back a hotfix is recognized. Helm keeps ten revisions by default.
 const EARLIER_REVISIONS: usize = 9;
+
+/// The objects of a kind in all namespaces, with only their `spec`. None if they cannot be listed.
+pub(crate) async fn list_specs(connection: &Connection, [group, version, kind]: [&str; 3]) -> Vec<Value> {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
+    let api = Api::<DynamicObject>::all_with(connection.read.clone(), &resource);
+
+    let mut specs = Vec::new();
+    let keep = |mut object: DynamicObject| specs.push(json!({"spec": object.data["spec"].take()}));
+    let _ = each_item(&api, ListParams::default().limit(OWNERS_PER_PAGE), keep).await;
+    specs
+}
 
 /// A custom resource as JSON. If `namespace` is `None`, it is looked up in the `argocd` namespace, then in all.
 pub(crate) async fn get_custom_resource(

@@ -5,10 +5,9 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
-use super::term::page;
 use super::term::style::Line;
 use super::term::table::{Column, DETAIL_INDENT, Spare, Table};
-use super::term::text;
+use super::term::{page, text};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::Hint;
@@ -182,6 +181,7 @@ fn restarts_cell(review: &Review) -> &'static str {
             "unknown"
         }
         _ if review.restarts() => "yes",
+        _ if review.has_other_image => "unknown",
         _ => "no",
     }
 }

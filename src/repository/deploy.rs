@@ -11,6 +11,7 @@ use super::identify::Source;
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::model::workload::managed_by::ManagedBy;
+use crate::repository::images::OtherImage;
 
 /// The revision that stands for the default branch of a repository.
 pub(crate) const HEAD: &str = "HEAD";
@@ -32,12 +33,18 @@ pub enum DeployMethod {
         chart: String,
         values_files: Vec<String>,
     },
+    /// kubectl or Helm would deploy another image than the one that runs.
+    SetsImage(OtherImage),
     /// For example, a release whose chart is not in the work tree.
     #[default]
     Unknown,
 }
 
 impl DeployMethod {
+    pub(crate) const fn other_image(&self) -> Option<&OtherImage> {
+        if let Self::SetsImage(image) = self { Some(image) } else { None }
+    }
+
     /// For an edit of an Application that nothing syncs.
     pub(super) fn of_owner(selected: &Source) -> Self {
         match &selected.resolved.parents[..] {
@@ -66,6 +73,10 @@ impl DeployMethod {
         // kubectl and helm would omit the patches and substitutions of the Argo CD or Flux object.
         if !selected.resolved.parents.is_empty() {
             return Self::Unknown;
+        }
+        if let Some(image) = selected.rendered.as_ref().and_then(|rendered| OtherImage::find(rendered, &live.workload))
+        {
+            return Self::SetsImage(image);
         }
         match (leaf, live.release_name()) {
             (Build::Manifests(manifests), None) if manifests.entries.len() == 1 => {

@@ -87,6 +87,8 @@ pub enum Absence {
     NotRendered { origin: String },
     #[error("nothing shows that {owner} deploys files of this repository")]
     OtherRepository { owner: String },
+    #[error("its owner syncs repository {repository}; if that is a mirror of this one, add it with `git remote add`")]
+    SyncedElsewhere { repository: String },
     #[error("the Secret of Helm release {release} is missing, or you may not list Secrets")]
     UnreadableRelease { release: String },
     #[error("Helm release {release} has no values, and no empty values file is named after it")]

@@ -14,6 +14,7 @@ use super::revisions::Revisions;
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
+use crate::repository::other_manifests::OtherManifests;
 
 /// New file contents, by path. A file that becomes empty is deleted.
 pub type Edits = BTreeMap<String, String>;
@@ -29,7 +30,8 @@ pub struct Files {
     root: PathBuf,
     /// The paths of the tracked files and symbolic links.
     names: BTreeSet<String>,
-    /// The contents of YAML and JSON files.
+    other_manifests: OtherManifests,
+    /// The contents of the files that are parsed.
     texts: BTreeMap<String, String>,
     /// The final target of each path in `aliases`, and of each symbolic link that stays inside the work tree.
     links: BTreeMap<String, String>,
@@ -61,7 +63,13 @@ impl Files {
     /// Paths, modes and links are git's. The work tree at `root` supplies the contents that it has.
     pub(crate) fn of_tree(root: &Path, tree: Tree) -> std::io::Result<Self> {
         let revisions = Revisions::new(root, tree.commit, tree.default_branch);
-        let mut files = Self { root: root.to_owned(), revisions, submodules: tree.submodules, ..Self::default() };
+        let mut files = Self {
+            root: root.to_owned(),
+            revisions,
+            submodules: tree.submodules,
+            other_manifests: tree.other_manifests,
+            ..Self::default()
+        };
         for (name, blob) in tree.blobs {
             // A sparse checkout lacks files, and `core.symlinks=false` makes a link a file.
             let has_mode = |found: std::fs::Metadata| if blob.is_link { found.is_symlink() } else { found.is_file() };
@@ -75,11 +83,25 @@ impl Files {
                 files.blobs.insert(name, blob);
             }
         }
-        let yaml = files.blobs.iter().filter(|(name, _)| is_yaml(name)).map(|(name, blob)| (name.as_str(), blob));
+        let yaml =
+            files.blobs.iter().filter(|(name, _)| files.is_manifest(name)).map(|(name, blob)| (name.as_str(), blob));
         for (name, contents) in git_tree::read_all(root, &yaml.collect())? {
             files.texts.extend(String::from_utf8(contents).ok().map(|text| (name, text)));
         }
         Ok(files.with_links_resolved())
+    }
+
+    /// Whether a file is parsed as YAML.
+    pub(crate) fn is_manifest(&self, name: &str) -> bool {
+        self.other_manifests.parses(name)
+    }
+
+    /// Stops parsing the files that are parsed only because they have changed, unless they are `wanted`.
+    pub(super) fn retain_changed_manifests(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        let OtherManifests { named, changed } = &mut self.other_manifests;
+        for file in changed.extract_if(.., |file| !named.contains(file) && !is_wanted(file)) {
+            self.texts.remove(&file);
+        }
     }
 
     /// The outermost submodule that contains a file, or the target of a link.
@@ -94,7 +116,7 @@ impl Files {
             self.add_link(name, &target);
         } else if metadata.is_file() {
             // A submodule is listed as a directory.
-            if is_yaml(&name) {
+            if self.is_manifest(&name) {
                 self.texts.extend(std::fs::read_to_string(&path).ok().map(|text| (name.clone(), text)));
             }
             self.names.insert(name);

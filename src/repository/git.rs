@@ -1,17 +1,21 @@
 //! A wrapper around the `git` program, so that the user's author, signing and hook settings apply.
 
-use crate::program;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
+
+use crate::program;
+use crate::repository::other_manifests::OtherManifests;
 
 /// A work tree.
 #[derive(Clone, Debug)]
 pub(crate) struct Git {
     pub root: PathBuf,
+    pub(super) other_manifests: Arc<OtherManifests>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -30,15 +34,19 @@ pub(crate) enum GitError {
 impl Git {
     /// Opens the work tree that contains a directory.
     pub(crate) async fn open(folder: &Path) -> Result<Self, GitError> {
-        let here = Self { root: folder.to_owned() };
+        let here = Self::at(folder.to_owned());
         let root = here.query("rev-parse", &["--show-toplevel"]).await?;
-        Ok(Self { root: root.trim_end_matches(['\r', '\n']).into() })
+        Ok(Self::at(root.trim_end_matches(['\r', '\n']).into()))
+    }
+
+    fn at(root: PathBuf) -> Self {
+        Self { root, other_manifests: Arc::default() }
     }
 
     /// The work tree of a submodule; `None` if it is not checked out.
     pub(super) fn submodule(&self, path: &str) -> Option<Self> {
         let root = self.root.join(path);
-        root.join(".git").exists().then_some(Self { root })
+        root.join(".git").exists().then(|| Self::at(root))
     }
 
     /// The current branch; `None` for a detached HEAD.

@@ -9,6 +9,7 @@ use super::files::child;
 use super::git::{Git, GitError, split_nul};
 use super::git_commits::RemoteBranch;
 use crate::program;
+use crate::repository::other_manifests::OtherManifests;
 
 const LINK_MODE: &str = "120000";
 const SUBMODULE_MODE: &str = "160000";
@@ -33,6 +34,7 @@ pub(crate) struct Tree {
     /// The commit whose history leads to these files.
     pub commit: Option<String>,
     pub default_branch: Option<RemoteBranch>,
+    pub other_manifests: OtherManifests,
 }
 
 impl Tree {
@@ -138,6 +140,7 @@ impl Git {
         let mut tree = Tree { blobs: blobs(&committed), commit: Some("HEAD".to_owned()), ..Tree::default() };
         tree.blobs.extend(blobs(&staged));
         tree.default_branch = self.default_branch_of_remote().await;
+        tree.other_manifests = (*self.other_manifests).clone();
         for Entry { mode, path, .. } in entries(&staged) {
             // One that git does not open counts as not checked out.
             if mode == SUBMODULE_MODE
@@ -160,6 +163,7 @@ impl Git {
         differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
         let mut tree = Tree { blobs: blobs(&listed), differing, commit: Some(id.to_owned()), ..Tree::default() };
         tree.default_branch = self.default_branch_of_remote().await;
+        tree.other_manifests = (*self.other_manifests).clone();
         for Entry { mode, id: commit, path } in entries(&listed) {
             if mode == SUBMODULE_MODE
                 && let Some(submodule) = self.submodule(path)
@@ -171,7 +175,7 @@ impl Git {
         Ok(tree)
     }
 
-    async fn default_branch_of_remote(&self) -> Option<RemoteBranch> {
+    pub(super) async fn default_branch_of_remote(&self) -> Option<RemoteBranch> {
         self.remote_default(&self.main_remote(&BTreeSet::new()).await.ok()?).await.ok()?
     }
 

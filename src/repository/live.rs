@@ -120,6 +120,8 @@ pub struct LiveSource {
     pub cluster: String,
     /// The kubeconfig context, to compare with those that scripts name.
     pub context: Option<String>,
+    /// The path of the repository that the owner syncs, if that is known not to be this one.
+    pub other_repository: Option<String>,
 }
 
 #[derive(Clone)]

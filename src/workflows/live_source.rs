@@ -8,6 +8,7 @@ use crate::cluster::gitops;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
+use crate::workflows::local_clone::LocalClone;
 
 /// Owners can deploy each other in a cycle.
 const MAX_ANCESTORS: usize = 8;
@@ -15,11 +16,11 @@ const MAX_ANCESTORS: usize = 8;
 /// Reads the workload, its GitOps owners up to their root, and the installed Helm release.
 pub(crate) async fn live_source(
     session: &Session,
-    cluster_id: Option<&str>,
+    clone: Option<&LocalClone>,
     workload: &WorkloadRef,
 ) -> CommandResult<LiveSource> {
     let text = session.cluster.manifest(workload).await?.unwrap_or_default();
-    Ok(with_owners(session, cluster_id, serde_json::from_str(&text).unwrap_or_default()).await)
+    Ok(with_owners(session, clone, serde_json::from_str(&text).unwrap_or_default()).await)
 }
 
 /// Fills a snapshot with what [`live_source`] reads. That reports a failure later.
@@ -28,10 +29,10 @@ pub(crate) async fn read_sources_ahead(session: &Session, workloads: impl IntoIt
     let _ = read_concurrently(reads).await;
 }
 
-pub(crate) async fn with_owners(session: &Session, cluster_id: Option<&str>, object: Value) -> LiveSource {
+pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, object: Value) -> LiveSource {
     let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     // If the cluster ID is not readable, the workload's UID also tells clusters apart.
-    let cluster = cluster_id.map_or(workload_uid, str::to_owned);
+    let cluster = clone.and_then(|clone| clone.cluster_id.clone()).unwrap_or(workload_uid);
     let context = session.connection.context.clone();
     let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
     let owner = live.owner();
@@ -44,6 +45,9 @@ pub(crate) async fn with_owners(session: &Session, cluster_id: Option<&str>, obj
         }
     }
     Box::pin(add_ancestors(session, &mut live)).await;
+    if let Some(clone) = clone {
+        live.other_repository = Box::pin(clone.other_repository(session, &live)).await;
+    }
 
     // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
     let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());

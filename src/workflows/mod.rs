@@ -10,6 +10,7 @@ pub(crate) mod fitting;
 pub(crate) mod fleet;
 pub(crate) mod followup;
 pub(crate) mod live_source;
+pub(crate) mod local_clone;
 pub(crate) mod manifest_input;
 pub(crate) mod named_pods;
 pub(crate) mod operated;

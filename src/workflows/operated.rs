@@ -15,6 +15,7 @@ use crate::error::CommandResult;
 use crate::repository::live::LiveSource;
 use crate::repository::operated::Operated;
 use crate::workflows::live_source::{with_owners, workloads_in};
+use crate::workflows::local_clone::LocalClone;
 
 /// A custom resource with its live workloads.
 pub(crate) struct CustomResource {
@@ -75,7 +76,7 @@ impl CustomResource {
     }
 
     /// The custom resource with its own GitOps owner.
-    pub(crate) async fn source(&self, session: &Session, cluster_id: Option<&str>) -> LiveSource {
+    pub(crate) async fn source(&self, session: &Session, clone: Option<&LocalClone>) -> LiveSource {
         let reference = &self.owner.reference;
         let object = self.owner.object.clone().unwrap_or_else(|_| {
             // Many operators copy the labels and annotations that name the deployer.
@@ -83,7 +84,7 @@ impl CustomResource {
             metadata["name"] = reference.name.as_str().into();
             json!({"apiVersion": reference.kind.api_version(), "kind": reference.kind.name(), "metadata": metadata})
         });
-        with_owners(session, cluster_id, object).await
+        with_owners(session, clone, object).await
     }
 
     /// What a change of its manifest means for the requests of its pods. `None` if it is not known to reach any.

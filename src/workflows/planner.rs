@@ -24,6 +24,7 @@ use crate::repository::{
     Tools,
 };
 use crate::workflows::live_source::live_source;
+use crate::workflows::local_clone::LocalClone;
 use crate::workflows::operated::CustomResource;
 use crate::workflows::renderers::blocking;
 
@@ -35,7 +36,7 @@ pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
     options: PlacementOptions,
     tools: Tools,
-    cluster_id: Option<String>,
+    clone: LocalClone,
     /// Set if the custom resource of an operator is edited in place of its workload.
     custom_resources: Option<Arc<AsyncMutex<CustomResources>>>,
     /// By the namespace for which they were listed.
@@ -72,19 +73,19 @@ impl Planner {
         signals: &Signals,
     ) -> CommandResult<Self> {
         let tracked = signals.interruptible("interrupted", git.index()).await??;
-        let (root, remotes) = (git.root.clone(), git.remotes().await);
+        let clone = LocalClone::read(session, git).await;
+        let (root, remotes) = (git.root.clone(), clone.remotes.clone());
         let renderer = Renderer::new(tools.clone())?;
         let build_index =
             move || Files::of_tree(&root, tracked).map(|files| Repository::new(files, renderer, &remotes));
         let repository =
             blocking(&tools, signals, build_index).await?.map_err(|error| CommandError::refused(error.to_string()))?;
-        let cluster_id = gitops::cluster_id(&session.connection).await;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
         Ok(Self {
             repository: Arc::new(Mutex::new(repository)),
             options,
             tools,
-            cluster_id,
+            clone,
             custom_resources: None,
             installed: Arc::default(),
             dirty,
@@ -114,7 +115,7 @@ impl Planner {
         workload: &WorkloadRef,
         signals: &Signals,
     ) -> CommandResult<Fit> {
-        let reading = live_source(session, self.cluster_id.as_deref(), workload);
+        let reading = live_source(session, Some(&self.clone), workload);
         // The placement reports a workload that cannot be read.
         let live = signals.interruptible("interrupted", reading).await?.unwrap_or_default();
 
@@ -203,8 +204,8 @@ impl Planner {
     }
 
     async fn sources(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<Sources> {
-        let cluster_id = self.cluster_id.as_deref();
-        let own = live_source(session, cluster_id, workload).await?;
+        let clone = Some(&self.clone);
+        let own = live_source(session, clone, workload).await?;
         let has_operator = OperatorOwner::of(&own.workload["metadata"]).is_some_and(|owner| owner.decides_template());
         let (Some(known), true) = (&self.custom_resources, has_operator) else {
             return Ok(Sources { own, of_operator: None });
@@ -219,7 +220,7 @@ impl Planner {
             return Ok(Sources { own, of_operator: None });
         };
         let operated = Some(resource.operating(own.workload.clone()));
-        let of_operator = Some(LiveSource { operated, ..resource.source(session, cluster_id).await });
+        let of_operator = Some(LiveSource { operated, ..resource.source(session, clone).await });
         Ok(Sources { own, of_operator })
     }
 
@@ -327,7 +328,7 @@ impl Planner {
     ) -> CommandResult<Vec<PredictedRender>> {
         let mut requests = Vec::new();
         for recommendation in expected {
-            let reading = live_source(session, self.cluster_id.as_deref(), &recommendation.workload);
+            let reading = live_source(session, Some(&self.clone), &recommendation.workload);
             // The placement reports a workload that cannot be read.
             let Ok(live) = signals.interruptible("interrupted", reading).await? else { continue };
             requests.push(Request {
@@ -364,7 +365,7 @@ impl Planner {
         let mut confirmation = blocking(&self.tools, signals, check_predictions).await?;
 
         for (workload, placed) in placed.filter(|(_, placed)| placed.is_schema_unchecked) {
-            let reading = live_source(session, self.cluster_id.as_deref(), workload);
+            let reading = live_source(session, Some(&self.clone), workload);
             let live = signals.interruptible("interrupted", reading).await??;
             let (repository, placement) = (self.repository.clone(), placed.clone());
             let check =

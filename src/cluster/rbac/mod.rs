@@ -276,6 +276,8 @@ const READ_OWNERS: &[PermissionRule] = &[
     optional("applications.argoproj.io", &["get", "list"], "find the source of a workload").cluster_wide(),
     optional("applicationsets.argoproj.io", &["get"], "find the source of a workload").cluster_wide(),
     optional("kustomizations.kustomize.toolkit.fluxcd.io", &["get"], "find the source of a workload").cluster_wide(),
+    optional("gitrepositories.source.toolkit.fluxcd.io", &["get", "list"], "tell this repository from others")
+        .cluster_wide(),
     optional("helmreleases.helm.toolkit.fluxcd.io", &["get"], "find the source of a workload").cluster_wide(),
 ];
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{AdoptArgs, label};
 use crate::cli::session::Session;
-use crate::cli::ui::streams::{inform, note};
+use crate::cli::ui::streams::{has_said, inform, note, say};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
@@ -38,6 +38,8 @@ pub(super) struct Outlook<'a> {
     pub checkout: Option<&'a WorkTree>,
     pub workloads: Vec<Watched>,
     pub selected: &'a BTreeSet<WorkloadRef>,
+    /// Git has another image than the template of a selected workload that no owner syncs.
+    has_other_image: bool,
 }
 
 /// What the prompt names.
@@ -45,6 +47,8 @@ pub(super) struct Outlook<'a> {
 pub(super) struct Announcements {
     pub lowered: Vec<String>,
     pub restarted: Vec<String>,
+    /// The deploy command decides whether held pods are kept.
+    pub may_restart_held: bool,
 }
 
 impl<'a> Outlook<'a> {
@@ -65,13 +69,14 @@ impl<'a> Outlook<'a> {
         let workloads =
             Box::pin(DeployReach { proposed, precedes_deploy: true, ..reach.clone() }.forecast(session, reader))
                 .await?;
-        let mut outlook = Self { session, checkout, workloads, selected: &reach.selected };
+        let mut outlook = Self { session, checkout, workloads, selected: &reach.selected, has_other_image: false };
         let Some(checkout) = checkout else { return Ok(outlook) };
 
         let dirty = checkout.git.dirty().await.unwrap_or_default();
         outlook.doubt_uncommitted(&dirty);
         outlook.name_exposed(args);
         Box::pin(outlook.name_taken_back(args, checkout)).await?;
+        outlook.has_other_image = Box::pin(outlook.name_other_images(args, checkout)).await?;
 
         let mut refusals = Vec::new();
         for watched in &outlook.workloads {
@@ -156,6 +161,26 @@ impl<'a> Outlook<'a> {
         Ok(())
     }
 
+    /// Returns whether there are any. It refuses nothing, because the command may set the image.
+    async fn name_other_images(&self, args: &AdoptArgs, checkout: &WorkTree) -> CommandResult<bool> {
+        let is_at_stake = |watched: &&Watched| {
+            let changes_image_itself = watched.forecast.as_ref().is_some_and(|forecast| forecast.changes_other_fields);
+            self.selected.contains(&watched.live.reference) && !watched.is_synced() && !changes_image_itself
+        };
+
+        let mut has_any = false;
+        for watched in self.workloads.iter().filter(is_at_stake) {
+            let label = label(args, self.session, &watched.live.reference);
+            let reading = Box::pin(checkout.reader.other_image(&watched.live.reference)).await;
+            if let Some(image) = unless_stopped(self.session, &label, reading)?.flatten() {
+                has_any = true;
+                let warning = self.session.warning(image.warning());
+                say((!has_said(&warning)).then(|| warning.about([label])));
+            }
+        }
+        Ok(has_any)
+    }
+
     /// A merge on the server deploys the pushed branch, and not HEAD.
     async fn check_upstream(
         &self,
@@ -199,6 +224,7 @@ impl<'a> Outlook<'a> {
     /// `held`: the workloads that keep their pods, or whose restart is already named.
     pub(super) fn announce(&self, args: &AdoptArgs, held: &BTreeSet<String>, announcements: &mut Announcements) {
         self.name_unrendered();
+        announcements.may_restart_held |= self.has_other_image;
         for watched in &self.workloads {
             let Some(forecast) = &watched.forecast else { continue };
             let label = label(args, self.session, &watched.live.reference);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::{Either, join_all, select};
 use tokio::sync::watch;
 
 use crate::cli::environment::{self, Stream};
@@ -21,6 +21,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::OutputFlag;
 use crate::render::term::text::sanitize;
+use crate::workflows::branch::remote_tip::PendingMerge;
 
 /// How many lines of each stream the error of a failed command repeats.
 const REPEATED_LINES: usize = 5;
@@ -35,6 +36,7 @@ const MIN_SECRET_LENGTH: usize = 12;
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 pub(crate) struct DeployCommand<'a> {
+    merge: MergeFailure<'a>,
     /// Empty with `--hold`, and when kapr patches the template itself.
     command: &'a [String],
     /// All that messages say about the command, because its arguments may hold a token.
@@ -47,11 +49,40 @@ pub(crate) struct DeployCommand<'a> {
     pub shutdown: Shutdown,
 }
 
+/// What decides the response to a failure of the command.
+pub(crate) struct MergeFailure<'a> {
+    /// Empty without `--from git`.
+    pub merges: &'a [PendingMerge],
+    /// An owner deploys the merge to every held workload.
+    pub is_synced: bool,
+    /// The command that holds the workloads without merging.
+    pub hold: Suggestion,
+}
+
+impl MergeFailure<'_> {
+    async fn is_merged(&self) -> bool {
+        !self.merges.is_empty() && !join_all(self.merges.iter().map(PendingMerge::is_merged)).await.contains(&false)
+    }
+}
+
 impl<'a> DeployCommand<'a> {
-    pub(crate) fn new(command: &'a [String], flags: ConnectionFlags, output: OutputFlag) -> Self {
+    pub(crate) fn new(
+        command: &'a [String],
+        flags: ConnectionFlags,
+        output: OutputFlag,
+        merge: MergeFailure<'a>,
+    ) -> Self {
         let stdout = if output == OutputFlag::Json { Stream::Stderr } else { Stream::Stdout };
         let name = command.first().map(|program| program_name(program)).unwrap_or_default();
-        Self { command, name, flags, stdout, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
+        Self {
+            merge,
+            command,
+            name,
+            flags,
+            stdout,
+            is_running: watch::Sender::new(false),
+            shutdown: Shutdown::default(),
+        }
     }
 
     /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
@@ -107,7 +138,7 @@ impl<'a> DeployCommand<'a> {
     /// itself wait for the rollout, so it runs concurrently with the adoptions.
     async fn run_when_held(&self, gates: &[DeployGate]) -> CommandResult<bool> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
-        let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
+        let all_held = !join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
         // The first workload may have been released before the last one was held.
         let any_released = gates.iter().any(DeployGate::is_cancelled);
         let is_interrupted = self.shutdown.reason().is_some();
@@ -126,11 +157,28 @@ impl<'a> DeployCommand<'a> {
             Ok(end) => (format!("{name} failed: {}", end.status), end.tails),
             Err(error) => (format!("cannot run {name}: {error}"), Vec::new()),
         };
+        let is_merged = self.shutdown.reason().is_none() && self.merge.is_merged().await;
+        if is_merged && self.merge.is_synced && !gates.is_empty() {
+            warn(&[format!("{message}; the branch is merged, so the workloads stay held for the sync")]);
+            return Ok(true);
+        }
+
         gates.iter().for_each(DeployGate::cancel);
         let mut error = CommandError::from_message(ErrorKind::Unexpected, message);
         // The release of the workloads, and their summary, will have pushed the output off the screen.
         for line in tails.iter().flat_map(|tail| last_lines(tail, arguments)) {
             error = error.hint(format!("{name} printed: {line}"));
+        }
+        if is_merged {
+            return Err(error.hint(hint![
+                "the branch is merged; to keep the pods, deploy it while this waits: ",
+                self.merge.hold.clone()
+            ]));
+        }
+        if let Some(pull) = self.merge.merges.iter().find_map(|merge| merge.pull.clone()) {
+            return Err(
+                error.hint(hint!["the branch has new commits with the same values; repeat this command after: ", pull])
+            );
         }
         Err(error
             .hint(hint!["run `", status_of_all(), "` to see what the command applied before it failed"])

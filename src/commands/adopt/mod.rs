@@ -9,8 +9,6 @@ mod prompt;
 mod selection;
 mod summary;
 
-use crate::core::rollout::machine::throttling::OnThrottling;
-use crate::engine::cpu_limit::CpuSources;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -37,8 +35,10 @@ use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::{stderr_columns, warn};
 use crate::cli::ui::{progress, signals};
+use crate::commands::adopt::deploy_command::MergeFailure;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::StartupMode;
@@ -47,13 +47,16 @@ use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
+use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::core::rollout::outcome::{Goal, Outcome};
+use crate::engine::cpu_limit::CpuSources;
 use crate::engine::{DeployGate, RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::{OutputFlag, Progress};
+use crate::workflows::branch::remote_tip::PendingMerge;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 
@@ -61,8 +64,8 @@ const FILE_HELP: &str = "The workloads of these recommendations: a file, directo
 const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current \
     checkout has a decrease on a branch, or a value of `commit -f`, that is not validated.";
 const FROM_HELP: &str = "With git: the workloads whose requests or limits the checked-out branch changes";
-const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, and its values are validated and not stale. kapr does not \
-    fetch, so let the merge check the commit, as `gh pr merge --match-head-commit` does.";
+const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, its values are validated and not stale, and the remote has no \
+    others on that branch. Let the merge check the commit too, as `gh pr merge --match-head-commit` does.";
 
 /// Write validated values into the pod template without replacing pods
 ///
@@ -161,7 +164,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let Selection { workloads: selected, waiting, not_held, clusters, is_partial: has_unchecked } =
+    let Selection { workloads: selected, waiting, not_held, merges, clusters, is_partial: has_unchecked } =
         select(args, &sessions).await?;
     let mode = Session::mode_of(output);
     let mut outlooks = Vec::new();
@@ -195,7 +198,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let has_left_out = checked.has_skipped;
     let keeps_values = checked.keeps_values;
-    Ok(Box::pin(execute(args, checked, &outlooks, mode.output, &flags))
+    Ok(Box::pin(execute(args, checked, &outlooks, &merges, mode.output, &flags))
         .await?
         .partial_if(has_left_out)
         .incomplete_if(keeps_values))
@@ -206,12 +209,15 @@ async fn execute(
     args: &AdoptArgs,
     checked: Checked<'_>,
     outlooks: &[Outlook<'_>],
+    merges: &[PendingMerge],
     output: OutputFlag,
     flags: &ConnectionFlags,
 ) -> CommandResult<CommandOutcome> {
     let Checked { targets, unchanged, restarted, expected, has_skipped, ignore_rules, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
-    let deploy = DeployCommand::new(&args.command, flags.clone(), output);
+    let is_synced = targets.iter().all(|target| target.adoptable.workload.managed_by.is_some_and(ManagedBy::syncs_git));
+    let merge = MergeFailure { merges, is_synced, hold: in_scope(args, "adopt").with_flags(" --hold") };
+    let deploy = DeployCommand::new(&args.command, flags.clone(), output, merge);
     let notes = SharedNotes::new(Scope::current().said.clone(), targets.len());
     let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
@@ -237,7 +243,7 @@ async fn execute(
         results.retain(|(label, _)| !aftermath.failures.contains_key(label));
         results.extend(aftermath.failures);
         if args.selection.is_git() {
-            notes.note_merge(flags.show(undo_of_merge(args)));
+            notes.note_merge(flags.show(in_scope(args, "rollback")));
         }
     }
 
@@ -292,10 +298,9 @@ async fn adopt_all(
     deploy.run_alongside(Box::pin(signals::alongside(progress, adoptions)), &gates).await
 }
 
-/// On a merged branch, it prints the commands that revert the merge.
-fn undo_of_merge(args: &AdoptArgs) -> Suggestion {
-    let rollback = Suggestion::kapr("rollback").reading_git();
-    if args.selection.all_namespaces { rollback.in_all_namespaces() } else { rollback }
+fn in_scope(args: &AdoptArgs, verb: &str) -> Suggestion {
+    let command = Suggestion::kapr(verb).reading_git();
+    if args.selection.all_namespaces { command.in_all_namespaces() } else { command }
 }
 
 fn context_name(session: &Session) -> &str {

@@ -61,7 +61,7 @@ pub(super) fn deploy_prompt(
 }
 
 /// In place of the prompt.
-fn warn_of(Announcements { lowered, restarted }: Announcements) {
+fn warn_of(Announcements { lowered, restarted, .. }: Announcements) {
     let mut warnings = lowered.iter().map(|line| format!("the deploy lowers {line}")).collect::<Vec<_>>();
     if !restarted.is_empty() {
         warnings.push(format!(
@@ -90,10 +90,13 @@ fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>], announced: Announcement
         let name = args.command.first().map(|program| deploy_command::program_name(program));
         name.map(|program| format!("while {program} applies the manifests, for at most {hold_timeout}"))
     };
-    let effect =
-        if announced.restarted.is_empty() { "without replacing a pod" } else { "and restart what is not held" };
+    let effect = match (announced.restarted.is_empty(), announced.may_restart_held) {
+        (true, true) => "",
+        (true, false) => ", without replacing a pod",
+        (false, _) => ", and restart what is not held",
+    };
     let title =
-        format!("Write validated values into the templates in namespace {namespace} of context {context}, {effect}.");
+        format!("Write validated values into the templates in namespace {namespace} of context {context}{effect}.");
     Prompt::new(title)
         .fields("runs", targets.iter().filter(|_| args.selection.all).flat_map(run_origins))
         .fields("change", targets.iter().map(describe))

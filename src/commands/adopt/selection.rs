@@ -25,6 +25,7 @@ use crate::engine::adopt::preflight::Selected;
 use crate::error::{CommandError, CommandResult};
 use crate::store::StoreError;
 use crate::workflows::branch::reach::DeployReach;
+use crate::workflows::branch::remote_tip::PendingMerge;
 use crate::workflows::branch::{Chosen, merge};
 use crate::workflows::selection::{
     Listed, list_in_scope, matching, no_match, none_readable, recorded, scope_name, workloads,
@@ -37,6 +38,8 @@ pub(super) struct Selection<'a> {
     pub waiting: Vec<String>,
     /// By label. See [`merge::AllowedMerge::not_held`].
     pub not_held: BTreeMap<String, ContainerResources>,
+    /// With `--from git`, one for each cluster.
+    pub merges: Vec<PendingMerge>,
     /// One for each cluster.
     pub clusters: Vec<SelectedCluster<'a>>,
     /// A namespace could not be read, or the hold of an earlier command may keep the merge from reaching a workload's pods.
@@ -165,6 +168,7 @@ async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Comma
         selection.is_partial |= retain_with_a_run(args, &snapshot.session, &mut merge.to_hold).await?.has_unreadable;
         selection.add(session, snapshot, merge.to_hold, merge.reach);
         selection.waiting.extend(merge.waiting);
+        selection.merges.push(merge.pending);
         selection.is_partial |= merge.is_partial;
         warn_still_held(args, session, &merge.still_held);
         selection.is_partial |= !merge.still_held.is_empty();

@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use clap::builder::{EnumValueParser, TypedValueParser as _};
 use clap::{Args, ValueHint};
+use futures::future::OptionFuture;
 
 use self::choice::Chooser;
 use self::edits::{Edits, plan_edits};
@@ -177,14 +178,21 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = source_flags::placement_options(args, &git)?;
+    let git = git.with_named_manifests(options.file.clone()).with_manifests_of_branch().await;
+    let range =
+        OptionFuture::from(args.revert.as_ref().map(|commits| revert::range(&git, commits))).await.transpose()?;
+    let git = match &range {
+        Some(range) => git.with_manifests_changed_in(&range.before, &range.after).await,
+        None => git,
+    };
     let mut proposed =
         if args.selection.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
     proposed.iter().try_for_each(|proposed| args.check_values_path(proposed.loaded.len()))?;
     let blocked = Box::pin(blocked_workloads(args, live)).await?;
     let mut reverted = None;
     let selecting = Box::pin(async {
-        let Some(commits) = &args.revert else { return select_any(args, session, proposed.as_mut(), &blocked).await };
-        let (read, selection) = Box::pin(Reverted::read(args, session, &options, commits)).await?;
+        let Some(range) = range else { return select_any(args, session, proposed.as_mut(), &blocked).await };
+        let (read, selection) = Box::pin(Reverted::read(args, session, &git, &options, range)).await?;
         reverted = Some(read);
         Ok(selection)
     });

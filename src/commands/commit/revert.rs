@@ -18,7 +18,7 @@ use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::review::revert::{Health, Revert};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::Review;
-use crate::repository::files::is_yaml;
+use crate::repository::git::Git;
 use crate::repository::git_revert::CommitRange;
 use crate::repository::{PlacementOptions, TakeOut};
 use crate::workflows::branch::reader::reverted::{MergedChange, MergedChanges};
@@ -32,20 +32,25 @@ pub(super) struct Reverted {
     workloads: BTreeMap<WorkloadRef, MergedChange>,
 }
 
+pub(super) async fn range(git: &Git, commits: &str) -> CommandResult<CommitRange> {
+    git.commit_range(commits).await?.ok_or_else(|| {
+        CommandError::usage(format!("--revert {commits} names no commit with a parent in this clone")).hint(
+            "pass a merge commit, a squashed commit, or FIRST^..LAST; a shallow clone may need `git fetch --unshallow`",
+        )
+    })
+}
+
 impl Reverted {
     /// Also selects the workloads whose values the commits have changed.
     pub(super) async fn read(
         args: &CommitArgs,
         session: &Session,
+        git: &Git,
         options: &PlacementOptions,
-        commits: &str,
+        range: CommitRange,
     ) -> CommandResult<(Self, Selection)> {
-        let (git, reader) = args.git_args().open(session).await?;
-        let reader = reader.with_options(options.clone());
-        let range = git.commit_range(commits).await?.ok_or_else(|| {
-            CommandError::usage(format!("--revert {commits} names no commit with a parent in this clone"))
-                .hint("pass a merge commit, a squashed commit, or FIRST^..LAST; a shallow clone may need `git fetch --unshallow`")
-        })?;
+        let reader = args.git_args().reader(session, git).await?.with_options(options.clone());
+        let commits = args.revert.as_deref().unwrap_or_default();
 
         let reading = Box::pin(reader.merged_changes(session, &args.selection, &range, &reader.head));
         let MergedChanges { workloads, unreadable, other_files, is_partial } = reading.await?;
@@ -87,7 +92,7 @@ impl Chooser<'_> {
         }
 
         let mut files = change.files.clone();
-        files.retain(|file| is_yaml(file));
+        files.retain(|file| self.git.is_manifest(file));
         let planner = self.planner.allowing_followers(true).with_take_out(Some(TakeOut {
             rejected: revert.rejected.clone(),
             base: change.values.before.clone(),

@@ -8,6 +8,7 @@
 //! seconds, kapr uses the last fetch and warns.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::choice::{Choice, Chooser, evidence};
 use crate::core::model::resources::{format_values, restrict_to_keys};
@@ -17,7 +18,10 @@ use crate::core::review::history::undo_marker;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
 use crate::repository::git_commits::RemoteBranch;
+use crate::repository::git_remote::RemoteTip;
 use crate::workflows::validated_values::WorkloadState;
+
+const PATIENCE: Duration = Duration::from_secs(20);
 
 impl Chooser<'_> {
     pub(super) async fn require_current_clone(&self, present: &WorkloadState) -> CommandResult<()> {
@@ -68,7 +72,7 @@ impl Chooser<'_> {
 
     async fn tip_of(&self, branch: &RemoteBranch, present: &WorkloadState) -> String {
         if !self.args.offline
-            && let Some(tip) = self.git.current_tip(branch).await
+            && let Ok(Some(RemoteTip::At(tip))) = tokio::time::timeout(PATIENCE, self.git.current_tip(branch)).await
         {
             return tip;
         }

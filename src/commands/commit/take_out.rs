@@ -21,7 +21,6 @@ use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
-use crate::repository::files::is_yaml;
 use crate::workflows::branch::Reading;
 use crate::workflows::branch::reader::BranchSource;
 use crate::workflows::planner::Planner;
@@ -160,7 +159,7 @@ impl Chooser<'_> {
         let Some(source) = &rejected.source else { return self.planner.clone() };
 
         let mut files = &source.files & &source.deployed.changed;
-        files.retain(|file| is_yaml(file));
+        files.retain(|file| self.git.is_manifest(file));
         self.planner.with_take_out(Some(TakeOut {
             rejected: restrict_to_keys(&source.values.head, &rejected.values),
             base: source.values.base.clone(),

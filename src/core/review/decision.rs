@@ -83,6 +83,10 @@ impl Decision {
 }
 
 impl Untested {
+    pub(crate) fn into_block(self) -> Option<ResourceChange> {
+        if let Self::NotResizable(change) | Self::Unlisted(change) = self { Some(change) } else { None }
+    }
+
     pub(crate) const fn code(&self) -> &'static str {
         match self {
             Self::RemovedValue(_) => "RemovedValue",

@@ -54,8 +54,7 @@ use crate::core::model::suggestion::Hint;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, Unvalidated};
 use crate::core::preflight::branch::resource_change::ResourceChange;
-use crate::core::preflight::branch::values::defaulted;
-use crate::core::preflight::branch::values::{BranchValues, OtherChange};
+use crate::core::preflight::branch::values::{BranchValues, OtherChange, defaulted};
 use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::journal::Record;
@@ -86,6 +85,8 @@ pub(crate) struct Review {
     pub not_held: Option<Hint>,
     /// What a hold depends on, if that cannot be checked.
     hold_doubt: Option<String>,
+    /// Git has another image than the template, so the deploy command decides whether the pods are kept.
+    pub has_other_image: bool,
     pub droppable: Droppable,
     /// See [`overtaking`].
     overtaking: Option<String>,
@@ -147,6 +148,7 @@ impl Review {
             other_changes: Vec::new(),
             not_held: None,
             hold_doubt: None,
+            has_other_image: false,
             droppable: Droppable::default(),
             overtaking: None,
             checkout: Checkout::default(),

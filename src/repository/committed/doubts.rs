@@ -8,7 +8,7 @@ use crate::repository::consumers::Consumers;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubts, plugin_note};
 use crate::repository::edit::doubts::{Change, about_change, about_rendering};
-use crate::repository::files::{Edits, Snapshot, is_yaml};
+use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json;
 
 /// The merge base of a branch.
@@ -23,7 +23,11 @@ pub(crate) struct Before {
 impl CommitFiles {
     pub(crate) fn texts(&self, files: &BTreeSet<String>) -> Edits {
         let text = |file: &String| self.snapshot().text(file).unwrap_or_default().into_owned();
-        files.iter().filter(|file| is_yaml(file)).map(|file| (file.clone(), text(file))).collect()
+        files
+            .iter()
+            .filter(|file| self.catalog.files.is_manifest(file))
+            .map(|file| (file.clone(), text(file)))
+            .collect()
     }
 
     /// `head` is this commit's rendition.

@@ -12,7 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::application_set::is_application_set;
-use crate::repository::files::{is_kustomization, is_yaml};
+use crate::repository::files::is_kustomization;
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::Output;
@@ -218,7 +218,7 @@ impl CommitFiles {
     }
 
     pub(super) fn documents_of(&self, file: &str) -> Vec<Value> {
-        if is_yaml(file) { self.snapshot().cached_documents(file).to_vec() } else { Vec::new() }
+        if self.catalog.files.is_manifest(file) { self.snapshot().cached_documents(file).to_vec() } else { Vec::new() }
     }
 
     /// What the manifests, kustomizations and local charts declare that read one of the files.
@@ -235,7 +235,11 @@ impl CommitFiles {
         for file in files.iter().filter(|file| self.snapshot().has(file)) {
             if !self.catalog.files.is_chart_template(file) {
                 builds.extend(
-                    self.catalog.roots(file).iter().filter(|root| is_yaml(root)).map(|root| Build::of_file(root)),
+                    self.catalog
+                        .roots(file)
+                        .iter()
+                        .filter(|root| self.catalog.files.is_manifest(root))
+                        .map(|root| Build::of_file(root)),
                 );
             }
             builds.extend(self.local_charts_reading(file));

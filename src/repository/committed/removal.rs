@@ -10,7 +10,7 @@ use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::path::is_unambiguous;
 use crate::repository::discovery::application_set::is_application_set;
-use crate::repository::files::{is_documentation, is_kustomization, is_yaml};
+use crate::repository::files::{is_documentation, is_kustomization};
 use crate::repository::json;
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::Build;
@@ -37,7 +37,7 @@ impl CommitFiles {
                 false
             } else if self.catalog.files.is_chart_template(file) {
                 !is_of_own_chart
-            } else if !is_yaml(file) {
+            } else if !self.catalog.files.is_manifest(file) {
                 snapshot.masked_text(file).contains(&query.workload.name)
             } else if !is_unambiguous(&snapshot.masked_text(file)) {
                 true

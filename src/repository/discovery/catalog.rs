@@ -136,9 +136,21 @@ impl Catalog {
         for file in catalog.readers.keys().filter(|file| catalog.files.submodule_of(file).is_some()) {
             add_definitions(&mut catalog.definitions, file, catalog.files.text(file).unwrap_or_default());
         }
+        catalog.drop_rival_manifests();
         catalog.add_owners(&owner_manifests, &app_of_apps_charts);
         catalog.add_forks();
         catalog
+    }
+
+    /// A changed file with another extension is a source only of workloads that have no other.
+    fn drop_rival_manifests(&mut self) {
+        let sole_sources =
+            self.definitions.values().filter(|files| files.len() == 1).flatten().collect::<BTreeSet<_>>();
+        self.files.retain_changed_manifests(|file| sole_sources.contains(&file.to_owned()));
+
+        for files in self.definitions.values_mut() {
+            files.retain(|file| self.files.is_manifest(file) || self.files.submodule_of(file).is_some());
+        }
     }
 
     /// Fills `owners` from the manifest files and the app-of-apps charts that declare an owner.

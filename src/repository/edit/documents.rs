@@ -11,7 +11,7 @@ use crate::manifest::kustomization::{self, PatchSource};
 use crate::manifest::path::{Segment, Shape, json_documents};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::lookup::Lookup;
-use crate::repository::files::{folder, is_yaml, join};
+use crate::repository::files::{folder, join};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::render::build::Build;
 
@@ -79,7 +79,9 @@ pub(super) fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: 
     let files =
         manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
     let mut collected = Vec::new();
-    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link_target(file).is_none()) {
+    for file in files
+        .filter(|file| lookup.snapshot.files.is_manifest(file) && lookup.snapshot.files.link_target(file).is_none())
+    {
         let text = lookup.snapshot.masked_text(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
             collected.extend(lookup.catalog.parsed_files.documents(&file, &text).into_iter().rev());

@@ -7,7 +7,6 @@ use serde_json::Value;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::owner::refers_to;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
-
 use crate::repository::json::{items, string};
 use crate::repository::render::build::Build;
 
@@ -61,6 +60,10 @@ impl Lookup<'_> {
 
     pub(crate) fn footprint(&self) -> Footprint {
         let mut footprint = Footprint::default();
+        if self.unrelated_repository().is_some() {
+            return footprint;
+        }
+
         let mut pipelines = self.owned_pipelines();
         let is_owner_known = self.live.owner().is_some_and(|owner| self.live.object(&owner).is_some());
         if pipelines.is_empty() && (!is_owner_known || self.options.names_source()) {

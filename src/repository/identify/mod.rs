@@ -24,12 +24,18 @@ use super::error::PlacementError;
 use super::files::{Edits, Snapshot};
 use super::render::build::Build;
 use super::{NamedBy, PlacementOptions};
+use crate::repository::error::Absence;
+use crate::repository::live::GitOpsOwner;
 
 impl Lookup<'_> {
     /// The source of the workload, as this snapshot has it.
     pub(crate) fn identify(&self) -> Result<Source, PlacementError> {
         let options = &self.named_source()?;
         let lookup = Lookup { options, ..*self };
+        if let Some(repository) = lookup.unrelated_repository() {
+            let cause = Absence::SyncedElsewhere { repository: repository.to_owned() };
+            return Err(PlacementError::Absent { workload: self.workload.clone(), cause });
+        }
 
         // Nothing is compared with the cluster if its owner leads to one source.
         if !options.names_source()
@@ -46,6 +52,13 @@ impl Lookup<'_> {
             Err(_) if !deployed.contents.is_empty() => lookup.choose_in(&Edits::new()),
             chosen => chosen,
         }
+    }
+
+    /// The other repository that deploys the workload, unless the user names a source, or this one declares the owner.
+    fn unrelated_repository(&self) -> Option<&str> {
+        let mut owners = self.live.owners.iter().filter_map(GitOpsOwner::from_object);
+        let repository = self.live.other_repository.as_deref().filter(|_| !self.options.names_source())?;
+        (!owners.any(|owner| self.catalog.owners.iter().any(|declared| declared.is(&owner)))).then_some(repository)
     }
 
     /// Chooses the source in one revision, and follows it into this snapshot.

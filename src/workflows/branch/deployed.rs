@@ -4,7 +4,7 @@
 //!   default branch, starting with the current branch's.
 //! - If the clone does not know the remote's `HEAD`, the default branch is `main`, `master` or `trunk`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::MAX_NAMES;
 use crate::core::base::name_list::name_list;
@@ -147,7 +147,12 @@ impl Problem {
 }
 
 impl Deployed {
-    pub(super) async fn find(git: &Git, head: &str, synced: &Synced) -> CommandResult<Result<Self, Problem>> {
+    pub(super) async fn find(
+        git: &Git,
+        head: &str,
+        synced: &Synced,
+        remote_tips: &BTreeMap<String, String>,
+    ) -> CommandResult<Result<Self, Problem>> {
         let Synced { revisions, urls } = synced;
         let remote = git.main_remote(urls).await?;
         let mut branches = Vec::new();
@@ -175,7 +180,11 @@ impl Deployed {
             let message = format!("its owner syncs both {} and {}", first.name(), second.name());
             return Ok(Err(Problem { message, hint: USE_FILE.into() }));
         }
-        Box::pin(Self::compare(git, head, branches.swap_remove(0), pinned)).await
+        let mut branch = branches.swap_remove(0);
+        if let Some(tip) = remote_tips.get(&branch.name()) {
+            branch.commit.clone_from(tip);
+        }
+        Box::pin(Self::compare(git, head, branch, pinned)).await
     }
 
     async fn compare(

@@ -16,12 +16,14 @@ use crate::core::record::journal::{Record, Run};
 use crate::core::review::{Action, Gate, Passage, Review};
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
+use crate::workflows::branch::remote_tip::PendingMerge;
 
 /// A merge that may go ahead.
 pub(crate) struct AllowedMerge {
     pub to_hold: Vec<WorkloadRef>,
     /// The workloads that get new values without a hold, so that the merge replaces their pods, with those values.
     pub not_held: BTreeMap<WorkloadRef, ContainerResources>,
+    pub pending: PendingMerge,
     pub reach: DeployReach,
     pub git: Git,
     pub reader: BranchReader,
@@ -59,6 +61,7 @@ pub(crate) async fn check(
         let commit = drop_blocked(&session.connection.namespace, args.require_canary);
         return Err(if has_passed { error.hint(hint!["to merge only what has passed: ", commit]) } else { error });
     }
+    let pending = Box::pin(PendingMerge::check(&survey, &reader, selection, args.offline)).await?;
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     survey.print_start_over(session, &reader).await?;
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
@@ -73,7 +76,17 @@ pub(crate) async fn check(
     still_held.retain(|one| !to_hold.contains(one));
 
     let reach = survey.reach();
-    Ok(AllowedMerge { to_hold, not_held, reach, git, reader, waiting, still_held, is_partial: survey.is_partial })
+    Ok(AllowedMerge {
+        to_hold,
+        not_held,
+        pending,
+        reach,
+        git,
+        reader,
+        waiting,
+        still_held,
+        is_partial: survey.is_partial,
+    })
 }
 
 /// Those that the branch changes, or may have changed if it is merged already. Any other hold may be another team's, and

@@ -33,6 +33,7 @@ pub(crate) mod merge;
 mod merged;
 pub(crate) mod reach;
 pub(crate) mod reader;
+pub(crate) mod remote_tip;
 mod revert;
 pub(crate) mod rollout;
 pub(crate) mod runs;
@@ -72,9 +73,14 @@ impl GitArgs {
         let git = Git::open(&directory).await.map_err(|error| {
             CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
         })?;
-        let tools = Tools { is_offline: self.offline, is_untrusted: true, ..tools_for(session).await };
-        let reader = BranchReader::open(session, &git, tools).await?;
+        let git = git.with_manifests_of_branch().await;
+        let reader = self.reader(session, &git).await?;
         Ok((git, reader))
+    }
+
+    pub(crate) async fn reader(&self, session: &Session, git: &Git) -> CommandResult<BranchReader> {
+        let tools = Tools { is_offline: self.offline, is_untrusted: true, ..tools_for(session).await };
+        BranchReader::open(session, git, tools).await
     }
 }
 

@@ -131,6 +131,9 @@ impl WorkTree {
                 let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
                 DeployStep::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
             }
+            DeployMethod::SetsImage(image) => {
+                DeployStep::Instruction(format!("deploy the commit with your usual command: {image}"))
+            }
             DeployMethod::Unknown => DeployStep::Instruction("deploy the commit with your usual command".to_owned()),
         }
     }

@@ -231,6 +231,9 @@ impl Survey {
                 if let Some(revision) = unknown_revision {
                     review = Some(Review::with_unknown_revision(review, revision));
                 }
+                if let Some(review) = &mut review {
+                    review.has_other_image = source.delivery.method.other_image().is_some();
+                }
                 self.touched.push(Touched { workload, source, review });
             }
         }

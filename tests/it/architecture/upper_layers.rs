@@ -18,6 +18,7 @@ const WORKFLOWS: &[&str] = &[
     "followup",
     "adoption",
     "renderers",
+    "local_clone",
     "live_source",
     "operated",
     "proposal",

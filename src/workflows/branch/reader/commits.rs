@@ -64,7 +64,7 @@ impl BranchReader {
         }
         let tree = self.git.tree(commit).await?;
         let root = self.git.root.clone();
-        let remotes = self.remotes.clone();
+        let remotes = self.clone.remotes.clone();
         let renderer = Renderer::new(self.tools.clone())?;
         let build = move || Files::of_tree(&root, tree).map(|files| CommitFiles::new(files, renderer, &remotes));
         let built = blocking(&self.tools, &self.signals, build).await?;

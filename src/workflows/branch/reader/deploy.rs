@@ -12,6 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::committed::{Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
+use crate::repository::images::OtherImage;
 use crate::workflows::branch::forecast::{Source, Watched};
 use crate::workflows::live_source::{live_source, with_owners};
 
@@ -48,7 +49,7 @@ impl BranchReader {
 
     /// Whether the merge may have something for this listed workload that is not deployed. Reads only its owners.
     pub(crate) async fn may_await_deploy(&self, workload: &WorkloadRef, object: Value) -> CommandResult<bool> {
-        let live = with_owners(&self.session, self.cluster_id.as_deref(), object).await;
+        let live = with_owners(&self.session, Some(&self.clone), object).await;
         let Ok(query) = self.query_of(workload, live).await? else { return Ok(true) };
         match self.render_merge(&query).await? {
             Ok(merged) if merged.is_deployed_to(&query.live.workload) => Ok(false),
@@ -76,6 +77,12 @@ impl BranchReader {
             return Ok(is_rendered && merged.is_deployed_to(&after.workload));
         }
         Ok(is_rendered || was_applied)
+    }
+
+    pub(crate) async fn other_image(&self, workload: &WorkloadRef) -> CommandResult<Option<OtherImage>> {
+        let Ok(query) = self.query(workload).await? else { return Ok(None) };
+        let merged = self.render_merge(&query).await?.ok().filter(|merged| !merged.is_approximate());
+        Ok(merged.and_then(|merged| OtherImage::find(merged.manifest(), &query.live.workload)))
     }
 
     /// What a deploy of HEAD would take back, because the deployed branch has moved on. Empty if kapr cannot tell.

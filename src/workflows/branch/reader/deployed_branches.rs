@@ -29,7 +29,7 @@ impl BranchReader {
         if let Some(known) = self.deployed.get(&synced) {
             return Ok(known);
         }
-        let found = Deployed::find(&self.git, &self.head, &synced).await?.map(Arc::new);
+        let found = Deployed::find(&self.git, &self.head, &synced, &self.remote_tips).await?.map(Arc::new);
         self.deployed.insert(synced, found.clone());
         Ok(found)
     }

@@ -28,7 +28,7 @@ mod readable;
 pub(crate) mod reverted;
 mod values;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -38,7 +38,6 @@ use super::deployed::{Deployed, Problem};
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::cli::ui::signals;
-use crate::cluster::gitops;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::BranchValues;
@@ -48,17 +47,20 @@ use crate::repository::committed::{Before, Delivery, Rendition, SourceQuery, set
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::ignore_rule::IgnoreRule;
+use crate::repository::images::OtherImage;
 use crate::repository::live::LiveSource;
 use crate::repository::{Doubts, PlacementOptions, Tools};
 use crate::workflows::live_source::live_source;
+use crate::workflows::local_clone::LocalClone;
 
 pub(crate) struct BranchReader {
     pub(super) session: Session,
     pub(super) git: Git,
     tools: Tools,
     signals: Signals,
-    cluster_id: Option<String>,
-    remotes: Vec<String>,
+    clone: LocalClone,
+    /// The commits that remote branches are at now, by name, in place of those that the clone has fetched.
+    remote_tips: BTreeMap<String, String>,
     /// Where the user has said that the sources are.
     options: PlacementOptions,
     /// The commit under review.
@@ -114,13 +116,24 @@ impl BranchReader {
 
     /// Reviews another commit than HEAD.
     pub(crate) async fn open_at(session: &Session, git: &Git, tools: Tools, head: String) -> CommandResult<Self> {
-        Ok(Self {
+        Ok(Self::new(session, git.clone(), tools, signals::current()?, LocalClone::read(session, git).await, head))
+    }
+
+    /// A reader for a commit that only the remote has on a branch.
+    pub(super) async fn for_commit(&self, head: String, remote_tips: BTreeMap<String, String>) -> Self {
+        let git = self.git.clone().with_manifests_changed_in(&self.head, &head).await;
+        let reader = Self::new(&self.session, git, self.tools.clone(), self.signals.clone(), self.clone.clone(), head);
+        Self { remote_tips, ..reader }
+    }
+
+    fn new(session: &Session, git: Git, tools: Tools, signals: Signals, clone: LocalClone, head: String) -> Self {
+        Self {
             session: session.clone(),
-            git: git.clone(),
+            git,
             tools,
-            signals: signals::current()?,
-            cluster_id: gitops::cluster_id(&session.connection).await,
-            remotes: git.remotes().await,
+            signals,
+            clone,
+            remote_tips: BTreeMap::new(),
             options: PlacementOptions::default(),
             head,
             commits: Cache::default(),
@@ -129,7 +142,7 @@ impl BranchReader {
             compared_builds: ComparedBuilds::default(),
             neighbors: tokio::sync::Mutex::default(),
             namesakes: tokio::sync::Mutex::default(),
-        })
+        }
     }
 
     /// Reads the source that `--file` or `--values-file` names, if any.
@@ -162,6 +175,11 @@ impl BranchReader {
 
     async fn read_source(&self, query: Arc<SourceQuery>, always: bool) -> CommandResult<Reading> {
         let at_head = self.footprint(&self.head, &query).await?;
+        if at_head.is_empty() && query.live.other_repository.is_some() {
+            Box::pin(self.name_if_mirror_would_count(&query)).await?;
+            return Ok(Reading::Absent);
+        }
+
         let deployed = match self.deployed(&query).await? {
             Ok(deployed) => deployed,
             // Its owner may sync a branch of another repository.
@@ -263,15 +281,23 @@ impl BranchReader {
             .with_commit(&deployed.base, move |base| earlier.map(|earlier| base.rendered_files(&earlier, &changed)))
             .await?;
         self.with_commit(&self.head, move |committed| {
+            let delivery = committed.delivery(&query, &head, &deployed.changed);
+            let other_image =
+                delivery.method.other_image().filter(|_| !values.changes_template()).map(OtherImage::warning);
             Box::new(BranchSource {
                 shared_with,
-                delivery: committed.delivery(&query, &head, &deployed.changed),
+                delivery,
                 files: committed.inputs_of(&head),
                 inputs: committed.inputs_of(&head),
                 rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
                 before,
                 after: head.manifest().clone(),
-                warnings: committed.unchecked_parts(&query, &head).into_iter().chain(ignore_rule).collect(),
+                warnings: committed
+                    .unchecked_parts(&query, &head)
+                    .into_iter()
+                    .chain(ignore_rule)
+                    .chain(other_image)
+                    .collect(),
                 doubts,
                 values,
                 deployed,
@@ -342,7 +368,7 @@ impl BranchReader {
     }
 
     async fn query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
-        let reading = live_source(&self.session, self.cluster_id.as_deref(), workload);
+        let reading = live_source(&self.session, Some(&self.clone), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
         self.query_of(workload, live).await
     }

@@ -11,11 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::BranchReader;
+use crate::cli::ui::streams::say;
 use crate::cluster::resources::workloads;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, spans_namespaces};
 use crate::core::review::OwnRuns;
 use crate::error::CommandResult;
+use crate::repository::error::Absence;
 use crate::workflows::branch::deployed::Problem;
+use crate::workflows::branch::reader::SourceQuery;
 use crate::workflows::selection::list_with_candidates;
 
 /// What the command line says about which workloads are meant. The default is that of `-A`.
@@ -63,6 +66,21 @@ impl Chosen {
 }
 
 impl BranchReader {
+    /// Names a workload of another repository, if the branch would change it in case that one is a mirror.
+    pub(super) async fn name_if_mirror_would_count(&self, query: &SourceQuery) -> CommandResult<()> {
+        let mut of_mirror = query.clone();
+        let Some(repository) = of_mirror.live.other_repository.take() else { return Ok(()) };
+        let Some(deployed) = self.default_deployed().await? else { return Ok(()) };
+
+        let files = self.footprint(&self.head, &Arc::new(of_mirror)).await?.files;
+        if !files.is_disjoint(&deployed.changed) {
+            let warning =
+                self.session.warning(format!("left out, because {}", Absence::SyncedElsewhere { repository }));
+            say([warning.about([query.workload.label(true)])]);
+        }
+        Ok(())
+    }
+
     pub(crate) async fn identify(&self, workload: &WorkloadRef, chosen: &Chosen) -> CommandResult<Identity> {
         if chosen.includes(workload) || workload.kind.is_custom() {
             return Ok(Identity::Certain);

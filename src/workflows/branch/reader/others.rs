@@ -41,7 +41,7 @@ impl BranchReader {
 
         for resource in custom_resources {
             let reference = resource.reference().clone();
-            let live = resource.source(&self.session, self.cluster_id.as_deref()).await;
+            let live = resource.source(&self.session, Some(&self.clone)).await;
             let query = SourceQuery { workload: reference.clone(), live, options: self.options.clone() };
             if let Reading::Read(source) = Box::pin(self.read_source(Arc::new(query), false)).await? {
                 let requests = resource.requests_change(&source.before, &source.after);

@@ -14,8 +14,7 @@ use crate::core::record::journal::{Entry, ExclusionReason, PodDisposition, Stage
 use crate::core::record::persist::Persist;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
 use crate::core::record::run::pause::ResizeEffect;
-use crate::core::record::standing::raised;
-use crate::core::record::standing::{Lapse, LapseReason};
+use crate::core::record::standing::{Lapse, LapseReason, raised};
 use crate::core::rollout::machine::health::readiness;
 use crate::core::rollout::machine::persist::restore_removed_policy;
 use crate::core::rollout::machine::pods::selection;
@@ -167,7 +166,15 @@ impl Rollout {
     pub(in crate::core::rollout::machine) fn has_kept_pods(&self) -> bool {
         let adopting = &self.adopting;
         let has_restarted_pods = self.adoption_pods().any(|(_, pod)| pod.needs_restart);
-        adopting.adopted_at.is_some() && !adopting.has_lost_pods && !adopting.has_replaced_pod && !has_restarted_pods
+        let has_lost_pods = adopting.has_lost_pods || self.has_successors();
+        adopting.adopted_at.is_some() && !has_lost_pods && !adopting.has_replaced_pod && !has_restarted_pods
+    }
+
+    /// Whether pods have gone and others have come, as after a deploy during the canary. A scale-down brings none.
+    fn has_successors(&self) -> bool {
+        let mut present = self.pods.iter().filter(|(_, pod)| !pod.is_gone());
+        let has_new_pod = present.any(|(uid, _)| self.run.pods.get(uid).is_none_or(|recorded| recorded.is_late));
+        has_new_pod && self.pods.values().any(TrackedRunPod::is_gone)
     }
 
     /// The pods that this adoption has selected.
