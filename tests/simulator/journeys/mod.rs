@@ -23,6 +23,7 @@ mod journey;
 mod kinds;
 mod late_crash;
 mod merged;
+mod merging;
 mod pauses;
 mod plans;
 mod proposal;
