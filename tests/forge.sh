@@ -56,6 +56,7 @@ on_pods() {
     jq -r '[.items[] | [.metadata.labels.app, .status.containerStatuses[0].resources.requests.cpu]] | unique | map(.[1]) | join(" ")'
 }
 in_git() { git -C ana fetch -q && git -C ana grep -ohP 'cpu: \K\w+' "origin/$1" -- app | xargs; } # BRANCH
+runs() { kubectl kapr status -n shop -o json | jq -c '[.items[].run.number]'; }
 has_canary() { [[ $(on_pods) = *"$1"* ]]; }
 
 # ---- Gitea
@@ -118,6 +119,15 @@ check_next() { # COMMIT
   await has_moved "$1"
   report_check "$(tip)" pending
   sleep 40
+  report_check "$(tip)" success
+}
+
+# Gitea keeps an approval if the diff stays the same, but other forges do not.
+dismiss_next() { # NUMBER COMMIT
+  local review
+  await has_moved "$2"
+  review=$(as_ana GET "repos/ana/shop/pulls/$1/reviews" | jq 'last.id')
+  repository POST "pulls/$1/reviews/$review/dismissals" '{"message": "The branch has changed."}'
   report_check "$(tip)" success
 }
 
@@ -185,11 +195,11 @@ deploy() {
 }
 
 # Starts the script in a new clone, with the roles that the guide names.
-start() { # propose|apply [FLAGS]
+start() { # propose|apply|undo [FLAGS]
   rm -rf job
   git clone -q "$remote" job
-  [ "$1" = propose ] || git -C job switch -q --detach "origin/$branch"
-  kubectl config view --raw -o json | jq --arg user "$1" '.users[0].user.as = $user' >job.kubeconfig
+  [ "$1" != apply ] || git -C job switch -q --detach "origin/$branch"
+  kubectl config view --raw -o json | jq --arg user "${1/undo/apply}" '.users[0].user.as = $user' >job.kubeconfig
   env -C job KUBECONFIG="$HOME/job.kubeconfig" GIT_{AUTHOR,COMMITTER}_{NAME=right-size,EMAIL=right-size@example.com} \
     timeout -k 30 5m "$root/examples/ci/right-size.sh" "$@" >job.log 2>&1 &
   job=$!
@@ -283,33 +293,34 @@ shows 'reviewer.*proposed 150m'
 kubectl kapr allow deployment/web "$(held '.[0].revision')" -n shop >/dev/null
 expect 0 held length
 
-step "week 2: an unrelated merge blocks this one, so the cut is undone and the raise stays"
-repository PATCH branch_protections/main '{"block_on_outdated_branch": true}'
+step "week 2: main moves during the canary, and the update of the branch dismisses the approval"
+repository PATCH branch_protections/main '{"block_on_outdated_branch": true, "dismiss_stale_approvals": true}'
 usage api=0.086 web=0.13 worker=0.173
 run 0 propose
 expect "300m 150m 200m" in_git $branch
 open_unrelated 4
 approve 3
 report_check "$(tip)" success
+dismiss_next 3 "$(tip)" &
 start apply "${pace[@]}"
 await has_canary 150m
 await repository POST pulls/4/merge '{"Do": "squash"}'
-finish 1
-expect "300m 250m 200m" on_pods
+finish 7
+expect "300m 150m 200m" on_pods
 pull 3 body >text
-shows 'Not merged:' 'web.*rolled back' 'worker.*validated'
+shows 'not merged yet' 'web.*validated' 'worker.*validated'
 lacks 'refused'
 
-step "week 2: the updated branch is tried again"
-repository POST pulls/3/update '{}'
+step "week 2: the next approval merges without a second canary"
+canaries=$(runs)
 approve 3
-report_check "$(tip)" success
 run 0 apply "${pace[@]}"
 expect "300m 150m 200m" in_git main
 expect "300m 150m 200m" on_pods
 pull 3 body >text
 shows 'web.*250m.*150m' 'worker.*100m.*200m' 'web.*validated' 'worker.*validated'
-lacks 'Not merged:'
+lacks 'not merged'
+expect "$canaries" runs
 run 0 apply "${pace[@]}"
 
 step "a proposal that is no longer needed is closed"
@@ -328,6 +339,7 @@ usage web=0.26
 run 0 propose
 repository PATCH pulls/6 '{"state": "closed"}'
 repository DELETE "branches/$branch" ''
+run 0 undo
 run 0 propose
 expect 6 latest
 run 0 propose --request-margin 100

@@ -39,7 +39,6 @@ right-size-propose:
   environment: {name: propose, action: access}
   resource_group: right-size/$NAMESPACE$GROUP_NAME
   script:
-  - git switch --force-create "$CI_COMMIT_BRANCH"
   - /opt/right-size/right-size.sh propose
 
 right-size-apply:
@@ -53,6 +52,15 @@ right-size-apply:
   - git fetch origin "right-size/${GROUP_NAME:-$NAMESPACE}"
   - git switch --detach "${COMMIT:?set COMMIT to the approved commit}"
   - /opt/right-size/right-size.sh apply --verify --keep-going
+
+right-size-undo:
+  extends: .right-size
+  rules:
+  - if: $RIGHT_SIZE == "undo" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  environment: {name: production, action: access}
+  resource_group: right-size/$NAMESPACE$GROUP_NAME
+  script:
+  - /opt/right-size/right-size.sh undo
 
 right-size-verify:
   extends: .right-size

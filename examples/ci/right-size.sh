@@ -3,6 +3,7 @@
 #
 #   right-size.sh propose [FLAGS of recommend]   on the deployed branch: opens or updates one pull request
 #   right-size.sh apply [FLAGS of rollout]       on the approved commit: runs the canary, and merges what has passed
+#   right-size.sh undo                           anywhere: rolls back the decreases of a pull request that was closed
 #   right-size.sh verify [FLAGS of status]       anywhere: fails if a value needs attention since its cut
 #
 # To undo a merge, open a pull request with the result of `kubectl kapr commit --revert COMMIT`; see docs/undo.md.
@@ -23,7 +24,7 @@ closed_refs=refs/kapr/closed/$group
 # For jq: the NAMESPACE/TYPE/NAME of an item.
 name='def name: "\(.workload.namespace)/\(.workload.kind | ascii_downcase)/\(.workload.name)";'
 number='' state='' head='' base='' # of the pull request
-child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false has_incomplete_rollback=false
+child='' signal_code='' is_applying=false has_rolled_out=false has_left_out=false has_pushed=false has_incomplete_rollback=false keeps_values=false
 
 # ---- The forge: GitHub, unless FORGE_FILE replaces these functions. They act on the pull request $number from $branch.
 
@@ -34,7 +35,8 @@ forge_find() {
 }
 
 # Prints "STATE HEAD-COMMIT BASE-BRANCH".
-# STATE is MERGED, CLOSED, READY, PENDING (checks are running), UNKNOWN (ask again), or a word for what blocks it.
+# STATE is MERGED, CLOSED, READY, PENDING (checks are running), UNKNOWN (ask again), BEHIND (it must be updated),
+# or a word for what blocks it. After CHANGES_REQUESTED, CHECK_FAILED or CONFLICT, waiting does not help.
 forge_view() {
   local pull word
   # UNSTABLE means that a check which is not required has not passed.
@@ -159,6 +161,16 @@ fetch() {
   git fetch --quiet --prune "${depth[@]}" origin '+refs/heads/*:refs/remotes/origin/*' && git remote set-head origin --auto >/dev/null
 }
 
+# Whether a commit has only this script's changes. An update from the base branch adds none.
+is_own() { # COMMIT BASE-BRANCH
+  local own commit ids=()
+  own=$(remote_commit "$own_ref")
+  [ "$own" != "$1" ] || return 0
+  [ -n "$own" ] && git fetch --quiet origin "$own_ref" || return 1
+  for commit in "$own" "$1"; do ids+=("$(git diff --unified=0 "origin/$2...$commit" | git patch-id --stable)"); done
+  [[ -n ${ids[0]} && ${ids[0]} = "${ids[1]}" ]]
+}
+
 # Passes one command's flags on to another: appends them to ARRAY, without workloads and the flags that match.
 pass_on() { # ARRAY EXCEPT-REGEX ARGUMENTS...
   local -n array=$1
@@ -255,14 +267,39 @@ keep_branch() { # REASON
 
 # `recommend` compares usage with the pods, so a new proposal would lack the values that only the pods have.
 keep_if_on_pods() { # WORKLOADS
+  find_only_on_pods "$1"
+  [ "${#only_on_pods[@]}" = 0 ] || keep_branch "the pods of ${only_on_pods[0]} have values that the template lacks"
+}
+
+# Sets the array only_on_pods.
+find_only_on_pods() { # WORKLOADS
   local workload
+  only_on_pods=()
   in_group status -o json >"$scratch/records"
   for workload in $(jq -r "$name"'.items[] | name' "$scratch/records" | grep -Fx "$1"); do
     status_of "$workload"
-    if jq -e 'any(.pods[]; .lostWhenReplaced)' "$scratch/status" >/dev/null; then
-      keep_branch "the pods of $workload have values that the template lacks"
-    fi
+    if jq -e 'any(.pods[]; .lostWhenReplaced)' "$scratch/status" >/dev/null; then only_on_pods+=("$workload"); fi
   done
+}
+
+# This job may only read, so it cannot roll them back.
+name_remaining_values() { # START-COMMIT
+  local workload
+  git fetch --quiet origin "$own_ref" 2>/dev/null || return 0
+  find_only_on_pods "$(proposed_workloads "$1..FETCH_HEAD")"
+  for workload in "${only_on_pods[@]}"; do
+    say "pull request $number is closed, but the pods of $workload have values that the template lacks. To undo them:
+  kubectl kapr rollback ${workload#*/} -n ${workload%%/*}"
+  done
+}
+
+# Many CI systems check out a commit, and no branch.
+deployed_branch() {
+  git branch --show-current | grep . && return
+  { git symbolic-ref refs/remotes/origin/HEAD && git for-each-ref --format='%(refname)' refs/remotes/origin/; } |
+    grep -vE '^refs/remotes/origin/(HEAD$|right-size/)' | while read -r ref; do
+    if git merge-base --is-ancestor HEAD "$ref"; then echo "${ref#refs/remotes/origin/}"; fi
+  done | sed -n 1p | grep .
 }
 
 # An empty proposal can also mean that data is missing, or that kapr has refused the values.
@@ -283,14 +320,16 @@ propose() {
   pass_on plan_flags '-l|--selector|-A|--all-namespaces|--(request|limit)-margin|--(cpu|memory)-percentile|--lower-limits|--overcommit-memory|--all-values' "$@"
   if $ALL_VALUES && [[ " $* " != *' --all-values '* ]]; then set -- "$@" --all-values; fi
   fetch
-  start=$(git rev-parse HEAD) deployed=$(git branch --show-current)
+  start=$(git rev-parse HEAD)
+  deployed=$(deployed_branch) || stop 2 "no branch of origin has this commit: check out the branch that you deploy from"
   tip=$(git for-each-ref --format='%(objectname)' "refs/remotes/origin/$branch")
   number=$(forge_find)
   if [ -n "$number" ]; then
     view
     track_closing
   fi
-  if [[ -n $tip && $tip != "$(remote_commit "$own_ref")" && "$state $head" != "MERGED $tip" ]]; then
+  [ "$state" != CLOSED ] || name_remaining_values "$start"
+  if [[ -n $tip && "$state $head" != "MERGED $tip" ]] && ! is_own "$tip" "$deployed"; then
     git merge-base --is-ancestor "$tip" HEAD || keep_branch "it has other people's commits; merge or delete it to get new proposals"
   fi
   if is_open; then
@@ -338,7 +377,8 @@ choose_method() {
   stop 7 "$base does not allow the method ${methods// / or }: change MERGE_METHOD or the repository's settings"
 }
 
-require_mergeable() {
+# Waits for running checks, and leaves the forge's answer in $state.
+await_forge() {
   # A forge needs some seconds after a push to either branch, and before it shows the next check.
   local deadline=$((SECONDS + check_seconds)) settled=$((SECONDS + 60)) has_seen_checks=false pause=2 tip
   while true; do
@@ -349,7 +389,7 @@ require_mergeable() {
     elif [ "$head" != "$tip" ]; then state=UNKNOWN; fi
     case $state in
       PENDING | CI_STILL_RUNNING) # Older copies of gitlab.sh print the latter.
-        ((SECONDS < deadline)) || stop 7 "the checks have not passed within CHECK_TIMEOUT ($CHECK_TIMEOUT): approve again once they have"
+        ((SECONDS < deadline)) || break
         $has_seen_checks || say "waiting up to $CHECK_TIMEOUT for the checks"
         has_seen_checks=true pause=10 settled=$((SECONDS + 60))
         ;;
@@ -364,11 +404,50 @@ require_mergeable() {
     sleep "$pause" >/dev/null 2>&1 &
     wait $!
   done
-  [ "$state" = READY ] || stop 7 "the pull request cannot be merged at this commit ($state): approve it again once it can"
+}
+
+is_behind() { [[ $state = BEHIND || $state = NEED_REBASE ]]; }
+
+# Whether the pods have passed with all that the branch asks of them.
+has_passed() {
+  kapr plan "${from_git[@]}" -o json >"$scratch/review" 2>/dev/null || true
+  jq -es '[.[].review.decisions[]?.decision] | any(. == "Validated") and all(IN("NeedsCanary", "Refused") | not)' "$scratch/review" >/dev/null
+}
+
+stop_blocked() { # IS-AFTER-OWN-PUSH
+  local message="the pull request cannot be merged at this commit ($state): approve it again once it can"
+  case $state in
+    PENDING | CI_STILL_RUNNING) message="the checks have not passed within CHECK_TIMEOUT ($CHECK_TIMEOUT): approve again once they have" ;;
+    CLOSED | MERGED | OUTDATED | UNKNOWN | DRAFT* | *CHANGES* | *FAILED | CONFLICT* | DIRTY) stop 7 "$message" ;;
+  esac
+  # A push dismisses approvals and restarts checks. That must not cost the canary.
+  if $1 && has_passed; then keeps_values=true; fi
+  stop 7 "$message"
+}
+
+push_head() { # PREVIOUS-HEAD
+  local refs=("HEAD:refs/heads/$branch")
+  if is_own "$1" "$base"; then refs+=("+HEAD:$own_ref"); fi
+  git push --atomic origin "${refs[@]}"
+  has_pushed=true
+}
+
+# Merges the base branch into this one. Fails if there is nothing to merge.
+update_branch() {
+  local before
+  before=$(git rev-parse HEAD)
+  fetch
+  ! git merge-base --is-ancestor "origin/$base" HEAD || return 1
+  say "$base has moved, so $branch is updated"
+  if ! git merge --quiet --no-ff --no-edit "${merge_flags[@]}" -m "${SUBJECT_PREFIX}Merge $base into $branch" "origin/$base" >&2; then
+    git merge --abort || true
+    stop 7 "$branch conflicts with $base"
+  fi
+  push_head "$before" || exit 1
 }
 
 take_out() { # [--drop-blocked]
-  local before dropped code=0 refs=("HEAD:refs/heads/$branch")
+  local before dropped code=0
   before=$(git rev-parse HEAD)
   fetch
   commit "$scope" --from git "$@" -o json >"$scratch/commits" || code=$?
@@ -377,11 +456,9 @@ take_out() { # [--drop-blocked]
   [ "$code" = 0 ] || commit "$scope" --from git "$@" -o json >"$scratch/commits"
   mapfile -t dropped < <(jq -r "$name"'{workload: .toRollBack[]?} | name' "$scratch/commits")
   [ "${#dropped[@]}" = 0 ] || kapr rollback "${dropped[@]}" --from git --yes || has_incomplete_rollback=true
-  [ "$(remote_commit "$own_ref")" != "$before" ] || refs+=("+HEAD:$own_ref")
   if [ "$(git rev-parse HEAD)" != "$before" ]; then
     withdraw_text
-    git push --atomic origin "${refs[@]}"
-    has_pushed=true
+    push_head "$before"
   fi
   if git diff --quiet "origin/$base...HEAD"; then stop 3 "no values are left to merge"; fi
   if $has_rolled_out || [ "$(git rev-parse HEAD)" != "$before" ]; then publish || true; fi
@@ -390,8 +467,42 @@ take_out() { # [--drop-blocked]
 # Runs under `adopt`, in a shell of its own. A forge may refuse for a moment if another merge has just moved the base.
 # It may also have merged although its answer was lost.
 merge() {
-  forge_merge "$head" || { sleep 5 && forge_merge "$head"; } || [[ $(forge_view) = MERGED* ]] || exit 1
+  forge_merge "$head" || { sleep 5 && forge_merge "$head"; } || [[ $(forge_view) = MERGED* ]] || { : >"$scratch/refused" && exit 1; }
   : >"$scratch/merged"
+}
+
+adopt() { fetch && kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes "$@"; }
+
+# Each round asks kapr's gate again, and none repeats the canary.
+merge_passed_values() {
+  local code
+  for _ in {1..5}; do
+    code=7
+    await_forge
+    if [ "$state" = READY ]; then
+      [ "$MERGE_METHOD" != rebase ] || choose_method
+      { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
+      rm -f "$scratch/refused"
+      adopt -- bash -uo pipefail "$scratch/merge" && return 0 || code=$?
+      [ -e "$scratch/refused" ] || exit "$code"
+      await_forge
+      [ "$state" = READY ] || is_behind || exit "$code"
+    elif ! is_behind; then
+      stop_if_merged
+      stop_blocked "$has_pushed"
+    fi
+    update_branch || exit "$code"
+  done
+  keeps_values=true
+  stop 7 "$base keeps moving: run this job again"
+}
+
+# The sync may still be to come, and would replace the pods.
+stop_if_merged() {
+  [ "$state" = MERGED ] || return 0
+  say "someone else has merged the pull request during its canary"
+  adopt --hold
+  exit 8
 }
 
 # A job that is killed under `adopt` leaves its workloads paused, and no release reaches their pods.
@@ -435,19 +546,18 @@ apply() {
   is_applying=true
   # A value that its team has changed on the base branch is a conflict until it is taken out.
   if is_open && [ "$(remote_commit "refs/heads/$branch")" = "$approved" ]; then take_out; fi
-  require_mergeable
+  await_forge
+  [ "$state" = READY ] || { is_behind && has_passed; } || stop_blocked true
   choose_method
 
   has_rolled_out=true
   kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
-  case $status in 0 | 3 | 4 | 8) take_out --drop-blocked ;; 2) exit 7 ;; *) exit "$status" ;; esac
+  case $status in 0 | 3 | 4 | 8) ;; 2) exit 7 ;; *) exit "$status" ;; esac
+  if view; then stop_if_merged; fi
+  take_out --drop-blocked
   if $has_incomplete_rollback; then status=4; elif [[ $status != 4 && $(git rev-parse HEAD) != "$approved" ]]; then status=8; fi
 
-  require_mergeable
-  [ "$MERGE_METHOD" != rebase ] || choose_method
-  { declare -p branch number head scratch MERGE_METHOD && declare -f && echo merge; } >"$scratch/merge"
-  fetch
-  kapr adopt "${from_git[@]}" --hold-timeout "$HOLD_TIMEOUT" --yes -- bash -uo pipefail "$scratch/merge"
+  merge_passed_values
   require_released
   return "$status"
 }
@@ -457,6 +567,11 @@ undo_unless_merged() { # EXIT-CODE
   local is_queued note="**Not merged:** the job ended with exit code $1. Its log has the reason."
   # The runs and the text belong to the job of a newer commit.
   [ "$state" != OUTDATED ] || $has_rolled_out || return 0
+  if $keeps_values; then
+    say "the values have passed, and stay on the pods. The next job merges them without another canary."
+    refresh "**Passed, but not merged yet:** the pods keep the values. To merge, $(forge_how_to_apply). To roll back, close it." || true
+    return 0
+  fi
   # The queue is read first, because a pull request leaves it by merging.
   is_queued=$(forge_is_queued) || is_queued=
   view || state=
@@ -471,6 +586,21 @@ undo_unless_merged() { # EXIT-CODE
     note+=" **The rollback is incomplete.**"
   fi
   if is_open; then refresh "$note" || true; fi
+}
+
+# ---- undo
+
+undo() {
+  number=$(forge_find)
+  [ -n "$number" ] || stop 0 "$branch has no pull request"
+  view
+  [ "$state" = CLOSED ] || stop 0 "pull request $number is open or merged, so its values stay"
+  fetch
+  # The branch may be deleted.
+  git cat-file -e "$head" 2>/dev/null || git fetch --quiet origin "$head"
+  git switch --quiet --detach "$head"
+  require_own_namespaces
+  kapr rollback "$scope" --from git --yes
 }
 
 # ---- verify
@@ -507,15 +637,15 @@ read -ra namespaces <<<"${GROUP_NAMESPACES//[,$'\n']/ }"
 # The parts are read in turn. The scope is that of the commands that read the branch, which has only the group's values.
 parts=("${namespaces[@]/#/--namespace=}") scope=--all-namespaces
 if [ "${namespaces[*]}" = '*' ]; then parts=("$scope"); elif [ "${#parts[@]}" = 1 ]; then scope=${parts[0]}; fi
-from_git=("$scope" --from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX")
+from_git=("$scope" --from git) commit_flags=(--subject-prefix="$SUBJECT_PREFIX") merge_flags=()
 read -ra plan_flags <<<"${PLAN_FLAGS//$'\n'/ }"
-case $SIGNOFF in true) commit_flags+=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
+case $SIGNOFF in true) commit_flags+=(--signoff) merge_flags=(--signoff) ;; false) ;; *) stop 2 "SIGNOFF must be true or false" ;; esac
 case $ALL_VALUES in true | false) ;; *) stop 2 "ALL_VALUES must be true or false" ;; esac
 case $REQUIRE_CANARY in true) from_git+=(--require-canary) commit_flags+=(--require-canary) ;; false) ;; *) stop 2 "REQUIRE_CANARY must be true or false" ;; esac
 [[ $MERGE_METHOD =~ ^(merge|squash|rebase)$ ]] || stop 2 "MERGE_METHOD must be merge, squash or rebase"
 [[ $CHECK_TIMEOUT =~ ^(([0-9]+)h)?(([0-9]+)m)?(([0-9]+)s)?$ ]] || stop 2 "CHECK_TIMEOUT must be a duration, such as 90s, 30m or 1h"
 check_seconds=$((10#0${BASH_REMATCH[2]} * 3600 + 10#0${BASH_REMATCH[4]} * 60 + 10#0${BASH_REMATCH[6]}))
-[[ ${1:-} =~ ^(propose|apply|verify)$ ]] || stop 2 "usage: $0 propose|apply|verify [FLAGS]"
+[[ ${1:-} =~ ^(propose|apply|undo|verify)$ ]] || stop 2 "usage: $0 propose|apply|undo|verify [FLAGS]"
 github_functions=$(declare -f) method_before=$MERGE_METHOD
 # shellcheck source=/dev/null
 [[ -z $FORGE_FILE || $1 = verify ]] || source "$FORGE_FILE"

@@ -14,6 +14,9 @@ on:
         description: To apply, the approved branch, such as right-size/shop. Leave it empty to propose and verify.
   pull_request_review:
     types: [submitted]
+  # This event runs the default branch's copy of this file.
+  pull_request_target:
+    types: [closed]
 
 # Each job names its own.
 permissions: {}
@@ -66,30 +69,39 @@ jobs:
 
   # Anyone who can push can start this workflow. So this job asks the API for the approval.
   select:
-    if: github.event_name != 'pull_request_review'
+    if: >-
+      github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+      || github.event_name == 'pull_request_target' && !github.event.pull_request.merged
+      && github.event.pull_request.head.repo.full_name == github.repository
+      && startsWith(github.event.pull_request.head.ref, 'right-size/')
     runs-on: ubuntu-latest
     permissions:
       pull-requests: read
     outputs:
       groups: ${{ steps.list.outputs.groups }}
-      name: ${{ steps.approval.outputs.name }}
-      namespaces: ${{ steps.approval.outputs.namespaces }}
+      name: ${{ steps.group.outputs.name }}
+      namespaces: ${{ steps.group.outputs.namespaces }}
       commit: ${{ steps.approval.outputs.commit }}
     steps:
     - id: list
       run: |
         jq -rn '"groups=\([env.NAMESPACES | scan("\\S+") | split("=") | {name: first, namespaces: last}])"' >>"$GITHUB_OUTPUT"
+    - id: group
+      if: inputs.branch || github.event_name == 'pull_request_target'
+      env:
+        BRANCH: ${{ inputs.branch || github.event.pull_request.head.ref }}
+        ALL_GROUPS: ${{ steps.list.outputs.groups }}
+      run: |
+        jq -er 'first(.[] | select("right-size/" + .name == env.BRANCH)) | "name=\(.name)\nnamespaces=\(.namespaces)"' \
+          <<<"$ALL_GROUPS" >>"$GITHUB_OUTPUT" || { echo "NAMESPACES lacks this branch" >&2 && exit 1; }
     - id: approval
       if: inputs.branch
       env:
         GH_TOKEN: ${{ github.token }}
         BRANCH: ${{ inputs.branch }}
-        ALL_GROUPS: ${{ steps.list.outputs.groups }}
       run: |
         fail() { echo "$1" >&2 && exit 1; }
         repo=repos/$GITHUB_REPOSITORY
-        group=$(jq -er 'first(.[] | select("right-size/" + .name == env.BRANCH)) | "name=\(.name)\nnamespaces=\(.namespaces)"' <<<"$ALL_GROUPS") ||
-          fail "NAMESPACES lacks this branch"
         pull=$(gh api "$repo/pulls?head=$GITHUB_REPOSITORY_OWNER:$BRANCH&base=$GITHUB_REF_NAME" \
           --jq 'map(select(.head.repo.id == .base.repo.id))[0] // empty | "\(.number) \(.head.sha)"')
         [ -n "$pull" ] || fail "$BRANCH has no open pull request"
@@ -98,7 +110,7 @@ jobs:
           group_by(.user.login)[] | last | select(.state == "APPROVED" and .commit_id == $commit).user.login' <<<"$reviews"); do
           # author_association cannot tell: a private member may appear as CONTRIBUTOR, and a MEMBER may have only read access.
           if [[ $(gh api "$repo/collaborators/$reviewer/permission" --jq .permission) =~ ^(admin|write)$ ]]; then
-            printf '%s\n' "$group" "commit=${pull#* }" >>"$GITHUB_OUTPUT"
+            echo "commit=${pull#* }" >>"$GITHUB_OUTPUT"
             exit 0
           fi
         done
@@ -106,7 +118,7 @@ jobs:
 
   propose:
     needs: select
-    if: github.event.schedule != '0 5 * * *' && !inputs.branch
+    if: github.event.schedule != '0 5 * * *' && !inputs.branch && github.event_name != 'pull_request_target'
     strategy:
       fail-fast: false
       matrix:
@@ -207,3 +219,34 @@ jobs:
         (umask 077 && printenv CONFIG >"$KUBECONFIG")
         export FORGE_FILE=${FORGE_FILE:+$RUNNER_TEMP/forge.sh}
         exec "$RUNNER_TEMP/right-size.sh" apply --verify --keep-going
+
+  # Rolls back the values that have passed, if their pull request is closed instead of merged.
+  undo:
+    needs: select
+    if: github.event_name == 'pull_request_target'
+    env:
+      GROUP_NAME: ${{ needs.select.outputs.name }}
+      GROUP_NAMESPACES: ${{ needs.select.outputs.namespaces }}
+      GH_TOKEN: ${{ github.token }}
+    runs-on: self-hosted
+    environment: production
+    permissions:
+      contents: read
+      pull-requests: read
+    concurrency: right-size/${{ needs.select.outputs.name }}
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        fetch-depth: 0
+    - name: Install the tools
+      run: |
+        .github/install-tools.sh "$RUNNER_TEMP/bin" gh jq kubectl helm kubectl-kapr
+        echo "$RUNNER_TEMP/bin" >>"$GITHUB_PATH"
+    - env:
+        CONFIG: ${{ secrets.KUBECONFIG }}
+      # The script checks out the closed commit, so a copy of it runs.
+      run: |
+        export KUBECONFIG=$RUNNER_TEMP/kubeconfig
+        (umask 077 && printenv CONFIG >"$KUBECONFIG")
+        cp .github/right-size.sh "$RUNNER_TEMP/"
+        exec "$RUNNER_TEMP/right-size.sh" undo

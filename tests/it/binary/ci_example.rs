@@ -11,12 +11,6 @@ use super::review::{Team, crashing};
 use crate::support::eventually::eventually;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-size.sh");
-const SCRIPT_0_4_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.4.0.sh");
-const SCRIPT_0_5_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.5.0.sh");
-const SCRIPT_0_7_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.7.0.sh");
-const SCRIPT_0_8_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.8.0.sh");
-const SCRIPT_0_9_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.9.0.sh");
-const SCRIPT_0_10_0: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci/right-size-0.10.0.sh");
 /// Has the stand-in, whose header lists its switches.
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/ci");
 const BRANCH: &str = "right-size/shop";
@@ -26,13 +20,13 @@ const APPLY: &str = "apply --steps=100% --pause=0s --min-ready=3s --max-failed=1
 /// The jobs of one script for a team.
 struct Workflow {
     team: Team,
-    script: &'static str,
+    script: String,
     prometheus: String,
 }
 
 impl Workflow {
     /// Starts with an open pull request for the workloads that `propose` selects.
-    async fn start(script: &'static str, propose: &str) -> Self {
+    async fn start(script: &str, propose: &str) -> Self {
         let team = Team::start().await;
         team.tree.git(&["-C", "../remote.git", "symbolic-ref", "HEAD", "refs/heads/main"]);
         team.cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
@@ -40,7 +34,7 @@ impl Workflow {
         let recommend = format!("recommend -n shop --prometheus-url={prometheus}");
         let is_scraped = async || (!team.kapr(&recommend, 0).contains("none of the running")).then_some(());
         eventually("the first scrape of the pods", is_scraped).await;
-        let workflow = Self { team, script, prometheus };
+        let workflow = Self { team, script: script.to_owned(), prometheus };
         workflow.run(propose, 0);
         assert_eq!(workflow.file("state"), "OPEN");
         workflow
@@ -48,7 +42,7 @@ impl Workflow {
 
     /// The job, in the checkout that the workflow gives it.
     fn job(&self, line: &str) -> Command {
-        if line.starts_with("propose") {
+        if !line.starts_with("apply") {
             self.team.tree.git(&["switch", "--quiet", "main"]);
         } else {
             self.team.tree.git(&["switch", "--quiet", "--detach", &format!("origin/{BRANCH}")]);
@@ -56,7 +50,7 @@ impl Workflow {
         let home = self.team.home.dir.path();
         let binaries = Path::new(env!("CARGO_BIN_EXE_kubectl-kapr")).parent().unwrap();
         let path = format!("{FIXTURES}:{}:{}", binaries.display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new(self.script);
+        let mut command = Command::new(&self.script);
         command.args(line.split(' ')).current_dir(&self.team.tree.root).env_clear().envs(GIT_ENV).env("PATH", path);
         command.env("HOME", home).env("KUBECONFIG", home.join("config")).env("NAMESPACE", "shop");
         command.env("KAPR_PROMETHEUS_URL", &self.prometheus).stdin(Stdio::null());
@@ -104,6 +98,13 @@ impl Workflow {
         self.team.kapr(&format!("status deployment/{name} -n shop -o jsonpath={{.run.state}}"), 0)
     }
 
+    fn move_main(&self) {
+        let tree = &self.team.tree;
+        tree.git(&["switch", "--quiet", "main"]);
+        tree.git(&["commit", "--quiet", "--allow-empty", "--message=Other work"]);
+        tree.git(&["push", "--quiet", "origin", "main"]);
+    }
+
     fn roll_out_by_hand(&self, name: &str, cpu: &str) {
         let pace = "--steps=100% --pause=0s --min-ready=0s";
         self.team.kapr(&format!("rollout deployment/{name} -n shop --set=requests.cpu={cpu} --yes {pace}"), 0);
@@ -133,40 +134,50 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     assert!(!workflow.team.kapr("status -n shop -o name", 0).contains("other"));
 }
 
+#[rstest::rstest]
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn the_script_of_0_4_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_4_0, "propose").await.complete_the_cycle().await;
+async fn the_script_of_a_release_completes_a_cycle(
+    #[values("0.4.0", "0.5.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0")] version: &str,
+) {
+    Workflow::start(&format!("{FIXTURES}/right-size-{version}.sh"), "propose").await.complete_the_cycle().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn the_script_of_0_5_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_5_0, "propose").await.complete_the_cycle().await;
+async fn values_that_have_passed_wait_for_an_approval_until_the_pull_request_is_closed() {
+    let workflow = Workflow::start(SCRIPT, "propose deployment/web").await;
+    workflow.team.home.put("strict", "");
+    workflow.move_main();
+    workflow.run(APPLY, 7);
+    workflow.remote(&["merge-base", "--is-ancestor", "main", BRANCH]);
+    assert_eq!(workflow.state_of("web"), "ValidatedWithoutPersistence");
+
+    // The approval is still missing.
+    workflow.run(APPLY, 7);
+    workflow.run("undo", 0);
+    assert_eq!(workflow.state_of("web"), "ValidatedWithoutPersistence");
+
+    workflow.team.home.put("state", "CLOSED");
+    assert!(workflow.run("propose deployment/web", 0).contains("kubectl kapr rollback deployment/web -n shop"));
+    workflow.run("undo", 0);
+    assert_eq!(workflow.state_of("web"), "RolledBack");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn the_script_of_0_7_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_7_0, "propose").await.complete_the_cycle().await;
-}
+async fn an_update_by_the_forge_does_not_keep_a_proposal() {
+    let workflow = Workflow::start(SCRIPT, "propose deployment/web").await;
+    let tree = &workflow.team.tree;
+    workflow.move_main();
+    tree.git(&["switch", "--quiet", BRANCH]);
+    tree.git(&["merge", "--quiet", "--no-edit", "main"]);
+    tree.git(&["push", "--quiet", "origin", BRANCH]);
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs jq"]
-async fn the_script_of_0_8_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_8_0, "propose").await.complete_the_cycle().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs jq"]
-async fn the_script_of_0_9_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_9_0, "propose").await.complete_the_cycle().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs jq"]
-async fn the_script_of_0_10_0_completes_a_cycle() {
-    Workflow::start(SCRIPT_0_10_0, "propose").await.complete_the_cycle().await;
+    let mut propose = workflow.job("propose");
+    tree.git(&["switch", "--quiet", "--detach"]);
+    finish(&mut propose, 0);
+    assert_eq!(workflow.remote(&["diff", "--name-only", "main", BRANCH]), "api.yaml\nweb.yaml\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
