@@ -183,7 +183,8 @@ pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<Diagnostic> {
     let is_kept_unchecked = lacks_metrics && result.conclusion.is_validated();
     let is_persisted = result.conclusion == Conclusion::Ended(RunOutcome::Persisted);
     let can_check = |command: &Suggestion| command.measures() || (is_kept_unchecked && command.is_follow_up());
-    if !(is_kept_unchecked && is_persisted) && !result.next.iter().any(can_check) {
+    let is_in_template_unchecked = is_kept_unchecked && is_persisted;
+    if !is_in_template_unchecked && !result.next.iter().any(can_check) {
         return None;
     }
 

@@ -42,10 +42,10 @@ impl Workflow {
 
     /// The job, in the checkout that the workflow gives it.
     fn job(&self, line: &str) -> Command {
-        if !line.starts_with("apply") {
-            self.team.tree.git(&["switch", "--quiet", "main"]);
-        } else {
+        if line.starts_with("apply") {
             self.team.tree.git(&["switch", "--quiet", "--detach", &format!("origin/{BRANCH}")]);
+        } else {
+            self.team.tree.git(&["switch", "--quiet", "main"]);
         }
         let home = self.team.home.dir.path();
         let binaries = Path::new(env!("CARGO_BIN_EXE_kubectl-kapr")).parent().unwrap();
