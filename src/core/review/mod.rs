@@ -32,6 +32,7 @@ mod dropping;
 mod facts;
 mod gate;
 pub(crate) mod history;
+pub(crate) mod merge_side;
 mod own_runs;
 pub(crate) mod proposal;
 mod retraction;

@@ -1,0 +1,155 @@
+//! Which parent of a merge commit has the work that the merge has brought to the deployed branch.
+//!
+//! Usually it is the second. But `git pull` and a forge's "update branch" merge the deployed branch into the work, and a
+//! push or a fast-forward then makes that commit the tip of the deployed branch.
+
+/// What git or a forge has written about a merge.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MergeSubject<'a> {
+    /// GitHub and Bitbucket do not name the branch that it was merged into.
+    PullRequest,
+    Branches {
+        source: &'a str,
+        origin: Origin<'a>,
+        /// Git leaves out the default branch.
+        target: Option<&'a str>,
+    },
+}
+
+/// Where the merged branch has come from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin<'a> {
+    SameRepository,
+    Remote(&'a str),
+    Url(&'a str),
+}
+
+pub(crate) struct MergeFacts<'a> {
+    pub subject: Option<MergeSubject<'a>>,
+    /// The branches that the owners sync, and that have the merge.
+    pub deployed: Vec<&'a str>,
+    /// The merged branch is one of the deployed repository, and not of a fork.
+    pub is_own_origin: bool,
+    /// Whether the commits that only the first parent has carry kapr's trailers.
+    pub first_has_trailers: bool,
+    pub second_has_trailers: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WorkSide {
+    First,
+    Second,
+    /// The subject does not say, and nothing speaks against the usual order.
+    ProbablySecond,
+    Unclear,
+}
+
+impl<'a> MergeSubject<'a> {
+    pub(crate) fn parse(subject: &'a str) -> Option<Self> {
+        let subject = subject.trim();
+        if ["Merge pull request #", "Merged in ", "Merged PR "].iter().any(|start| subject.starts_with(start)) {
+            return Some(Self::PullRequest);
+        }
+
+        let (merged, target) = match subject.rsplit_once(" into ") {
+            Some((merged, target)) => (merged, Some(branch_name(target))),
+            None => (subject, None),
+        };
+        let (source, origin) = if let Some(rest) = merged.strip_prefix("Merge remote-tracking branch ") {
+            let (remote, source) = branch_name(rest).trim_start_matches("refs/remotes/").split_once('/')?;
+            (source, Origin::Remote(remote))
+        } else if let Some(rest) = merged.strip_prefix("Merge branch ") {
+            rest.split_once(" of ").map_or((rest, Origin::SameRepository), |(source, url)| (source, Origin::Url(url)))
+        } else if merged.starts_with("Merge pull request '") {
+            (merged.rsplit_once(" from ")?.1, Origin::SameRepository)
+        } else {
+            (merged.strip_prefix("Merged ").filter(|_| target.is_some())?, Origin::SameRepository)
+        };
+        Some(Self::Branches { source: branch_name(source), origin, target })
+    }
+}
+
+/// GitHub writes `OWNER:BRANCH` when it updates the branch of a fork. No branch has a colon in its name.
+fn branch_name(word: &str) -> &str {
+    let name = word.trim_matches('\'').trim_start_matches("refs/heads/");
+    name.split_once(':').map_or(name, |(_, branch)| branch)
+}
+
+impl MergeFacts<'_> {
+    pub(crate) fn work_side(&self) -> WorkSide {
+        match self.side_in_subject() {
+            Some(side) => side,
+            None if self.first_has_trailers && !self.second_has_trailers => WorkSide::Unclear,
+            None => WorkSide::ProbablySecond,
+        }
+    }
+
+    fn side_in_subject(&self) -> Option<WorkSide> {
+        let MergeSubject::Branches { source, target, .. } = self.subject? else { return Some(WorkSide::Second) };
+        let is_from_deployed = self.deployed.contains(&source);
+
+        match target.filter(|target| *target != source) {
+            Some(target) if self.deployed.contains(&target) => Some(WorkSide::Second),
+            Some(_) => is_from_deployed.then_some(WorkSide::First),
+            // Either a pull on the deployed branch, or the merge of a fork's branch of the same name.
+            None if is_from_deployed => self.is_own_origin.then_some(WorkSide::First),
+            None => target.is_none().then_some(WorkSide::Second),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::WorkSide::{First, ProbablySecond, Second, Unclear};
+    use super::*;
+
+    fn facts<'a>(subject: &'a str, deployed: &'a str) -> MergeFacts<'a> {
+        MergeFacts {
+            subject: MergeSubject::parse(subject),
+            deployed: deployed.split(',').collect(),
+            is_own_origin: !subject.contains("fork"),
+            first_has_trailers: true,
+            second_has_trailers: false,
+        }
+    }
+
+    #[rstest]
+    #[case("Merge branch 'main' into resize", First)]
+    #[case("Merge branch 'main' into 'resize'", First)]
+    #[case("Merge branch 'shop:main' into resize", First)]
+    #[case("Merge branch 'refs/heads/main' into resize", First)]
+    #[case("Merge branch 'main' of forge.example:shop/deploy into resize", First)]
+    #[case("Merge branch 'main' of https://forge.example/shop/deploy", First)]
+    #[case("Merge branch 'main' of ../remote into main", First)]
+    #[case("Merge remote-tracking branch 'origin/main' into team/resize", First)]
+    #[case("Merged main into resize", First)]
+    #[case("Merge branch 'resize'", Second)]
+    #[case("Merge branch 'team/main'", Second)]
+    #[case("Merge branch 'resize' into 'main'", Second)]
+    #[case("Merge remote-tracking branch 'origin/resize' into main", Second)]
+    #[case("Merge pull request #7 from fork/main", Second)]
+    #[case("Merge pull request 'Merge main into it' (#7) from resize into main", Second)]
+    #[case("Merged in resize (pull request #7)", Second)]
+    #[case("Merge branch 'main' of https://forge.example/fork/deploy", Unclear)]
+    #[case("Merge branch 'resize' into staging", Unclear)]
+    #[case("Catch up", Unclear)]
+    fn a_subject_names_the_side(#[case] subject: &str, #[case] want: WorkSide) {
+        assert_eq!(facts(subject, "main").work_side(), want);
+    }
+
+    #[rstest]
+    fn a_promotion_is_an_ordinary_merge(#[values("production", "main,production")] deployed: &str) {
+        assert_eq!(facts("Merge branch 'main' into production", deployed).work_side(), Second);
+    }
+
+    #[rstest]
+    #[case(false, false)]
+    #[case(false, true)]
+    #[case(true, true)]
+    fn other_trailers_keep_the_usual_order(#[case] first_has_trailers: bool, #[case] second_has_trailers: bool) {
+        let facts = MergeFacts { first_has_trailers, second_has_trailers, ..facts("Catch up", "main") };
+        assert_eq!(facts.work_side(), ProbablySecond);
+    }
+}
