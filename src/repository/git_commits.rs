@@ -6,7 +6,7 @@ use super::git::{Git, GitError, split_nul};
 use crate::core::preflight::branch::checkout::Upstream;
 
 /// Matches a line that may set a request or limit, as a pattern for `git diff -G`.
-const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
+pub(super) const RESOURCE_LINE: &str = "-G[cC][pP][uU]|[mM]emory";
 
 pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"];
 

@@ -10,6 +10,7 @@ use super::output::CommitItem;
 use super::revert::Reverted;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
+use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadView;
@@ -192,9 +193,15 @@ impl Chooser<'_> {
             Some(live) => with_live_requests(values, &live.template, present.pods.iter()),
             None => values,
         };
+        let is_adopted = live.is_some_and(|live| live.new_pods_have(&values));
+        let recommendation = if values.is_empty() && self.planner.options().take_out.is_some() {
+            Recommendation::without_values(present.reference.clone())
+        } else {
+            recommendation_of(&present.reference, values)?
+        };
         let item = CommitItem {
-            is_adopted: live.is_some_and(|live| live.new_pods_have(&values)),
-            recommendation: recommendation_of(&present.reference, values)?,
+            is_adopted,
+            recommendation,
             is_partial: present.standing.notes().next().is_some()
                 || evidence.validated.len() < present.standing.validated.len(),
             evidence,

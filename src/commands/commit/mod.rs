@@ -13,6 +13,7 @@ mod overwrite;
 mod progress;
 mod refusal;
 mod revert;
+mod revert_range;
 mod review;
 mod selection;
 mod shared;
@@ -36,6 +37,7 @@ use self::next_steps::{CommitBranch, CommittedWorkload};
 use self::output::{CommitItem, Refused};
 use self::progress::Tally;
 use self::revert::Reverted;
+use self::revert_range::NamedCommits;
 use self::review::Proposed;
 use self::selection::{Selection, select, select_proposed};
 use crate::cli::args::formats;
@@ -174,25 +176,20 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
     if args.selection.filename.is_empty() {
         args.check_values_path(parse_all(&args.selection.workload, &session.connection.namespace)?.len())?;
     }
-    let git = Git::open(&working_directory().join(&args.repo)).await.map_err(|error| {
-        CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
-    })?;
+    let git = open_repository(args).await?;
     let options = source_flags::placement_options(args, &git)?;
     let git = git.with_named_manifests(options.file.clone()).with_manifests_of_branch().await;
-    let range =
-        OptionFuture::from(args.revert.as_ref().map(|commits| revert::range(&git, commits))).await.transpose()?;
-    let git = match &range {
-        Some(range) => git.with_manifests_changed_in(&range.before, &range.after).await,
-        None => git,
-    };
+    let named = OptionFuture::from(args.revert.as_ref().map(|commits| NamedCommits::read(&git, commits)));
+    let named = named.await.transpose()?;
+    let git = if let Some(named) = &named { named.with_manifests(git).await } else { git };
     let mut proposed =
         if args.selection.filename.is_empty() { None } else { Some(Proposed::read(args, session, &git).await?) };
     proposed.iter().try_for_each(|proposed| args.check_values_path(proposed.loaded.len()))?;
     let blocked = Box::pin(blocked_workloads(args, live)).await?;
     let mut reverted = None;
     let selecting = Box::pin(async {
-        let Some(range) = range else { return select_any(args, session, proposed.as_mut(), &blocked).await };
-        let (read, selection) = Box::pin(Reverted::read(args, session, &git, &options, range)).await?;
+        let Some(named) = named else { return select_any(args, session, proposed.as_mut(), &blocked).await };
+        let (read, selection) = Box::pin(Reverted::read(args, session, &git, &options, named)).await?;
         reverted = Some(read);
         Ok(selection)
     });
@@ -231,6 +228,12 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
     let outcome = Box::pin(finish(&chooser, edits, unread)).await?;
     write_stderr(&evictions);
     Ok(outcome.partial_if(is_partial))
+}
+
+async fn open_repository(args: &CommitArgs) -> CommandResult<Git> {
+    Git::open(&working_directory().join(&args.repo)).await.map_err(|error| {
+        CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
+    })
 }
 
 /// Empty without `--drop-blocked`.
@@ -273,6 +276,9 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
         write_stderr("nothing to commit: none of the selected workloads is blocked\n");
     } else if args.selection.from.is_some() && !args.drop_blocked && items.is_empty() && !some_not_planned {
         write_stderr("nothing to commit: the branch has no rejected values\n");
+    }
+    if let Some(reverted) = chooser.reverted {
+        reverted.name_commits(git, &items).await?;
     }
     warn_if_shallow(chooser, &items).await;
     output::note_scripts(&items);

@@ -1,23 +1,26 @@
 //! `commit --revert`: writes back the amounts from before a merge, with the ordinary edit. `core::review::revert` decides
 //! which.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
-use super::output::Refused;
+use super::output::{CommitItem, Refused};
+use super::revert_range::{NamedCommits, RangeChooser, Side};
 use super::selection::{Selection, workload_label};
 use crate::cli::session::{Session, read_concurrently};
-use crate::cli::ui::streams::write_stderr;
+use crate::cli::ui::streams::{inform, write_stderr};
 use crate::clock::Clock as _;
 use crate::core::base::name_list::name_list;
-use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::resources::Slot;
+use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::review::revert::{Health, Revert};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::render::commit_message::Review;
+use crate::render::term::text::{plural, sanitize};
 use crate::repository::git::Git;
 use crate::repository::git_revert::CommitRange;
 use crate::repository::{PlacementOptions, TakeOut};
@@ -27,17 +30,11 @@ use crate::workflows::validated_values::WorkloadState;
 /// The most files in a warning.
 const MAX_FILES: usize = 4;
 
+const MAX_COMMITS: usize = 8;
+
 pub(super) struct Reverted {
     range: CommitRange,
     workloads: BTreeMap<WorkloadRef, MergedChange>,
-}
-
-pub(super) async fn range(git: &Git, commits: &str) -> CommandResult<CommitRange> {
-    git.commit_range(commits).await?.ok_or_else(|| {
-        CommandError::usage(format!("--revert {commits} names no commit with a parent in this clone")).hint(
-            "pass a merge commit, a squashed commit, or FIRST^..LAST; a shallow clone may need `git fetch --unshallow`",
-        )
-    })
 }
 
 impl Reverted {
@@ -47,13 +44,14 @@ impl Reverted {
         session: &Session,
         git: &Git,
         options: &PlacementOptions,
-        range: CommitRange,
+        named: NamedCommits,
     ) -> CommandResult<(Self, Selection)> {
         let reader = args.git_args().reader(session, git).await?.with_options(options.clone());
         let commits = args.revert.as_deref().unwrap_or_default();
 
-        let reading = Box::pin(reader.merged_changes(session, &args.selection, &range, &reader.head));
-        let MergedChanges { workloads, unreadable, other_files, is_partial } = reading.await?;
+        let chooser = RangeChooser { args, session, git, reader: &reader };
+        let Side { range, changes } = Box::pin(chooser.choose(named)).await?;
+        let MergedChanges { workloads, unreadable, other_files, is_partial } = changes;
         if !other_files.is_empty() && args.selection.names().is_empty() {
             let files = name_list(&other_files, MAX_FILES);
             session.warn(&[format!("not reverted: no selected workload reads the CPU or memory of {files}")]);
@@ -68,6 +66,24 @@ impl Reverted {
         let selected =
             read_concurrently(workloads.keys().map(|workload| WorkloadState::find(session, workload))).await?;
         Ok((Self { range, workloads }, Selection { selected, refused, is_partial }))
+    }
+
+    /// Lists the commits whose values the `items` take back.
+    pub(super) async fn name_commits(&self, git: &Git, items: &[CommitItem]) -> CommandResult<()> {
+        let changes = items.iter().filter_map(|item| self.workloads.get(&item.recommendation.workload));
+        let files = changes.flat_map(|change| &change.files).map(String::as_str).collect::<BTreeSet<_>>();
+        if files.is_empty() {
+            return Ok(());
+        }
+
+        let commits = git.commits_with_values(&self.range, &files).await?;
+        let mut lines = vec![format!("this takes back the values of {}:", plural(commits.len(), "commit"))];
+        lines.extend(commits.iter().take(MAX_COMMITS).map(|commit| format!("  {}", sanitize(commit))));
+        if commits.len() > MAX_COMMITS {
+            lines.push(format!("  and {} more in {}", commits.len() - MAX_COMMITS, self.range));
+        }
+        write_stderr(&(lines.join("\n") + "\n"));
+        Ok(())
     }
 }
 
@@ -99,28 +115,30 @@ impl Chooser<'_> {
             base_files: self.git.contents_at(&reverted.range.before, &files).await,
         }));
 
-        // If the merge has added all of them, the other values are the goal.
-        let others = change.values.now.settings().filter(|one| !revert.rejected.has(one));
-        let goal: ContainerResources = if revert.restored.is_empty() { others.collect() } else { revert.restored };
+        let only_removes = revert.restored.is_empty();
+        let new_pods = NewPods::after_update(live.reference.kind, live.update_scope, live.replicas);
         let mut evidence = evidence(present, &present.standing, None);
         evidence.validated.clear();
         evidence.review = Some(Review {
             reverts: Some(reverted.range.to_string()),
+            new_pods: only_removes.then_some(new_pods),
             trailers: self.trailers_without_values(live),
             ..Review::default()
         });
 
-        if goal.is_empty() {
-            let message = "it had no requests or limits before, and kapr does not remove all of them";
-            return Err(CommandError::refused(message).hint("remove them by hand, which replaces the pods"));
+        let chooser = Chooser { planner: &planner, ..*self };
+        let choice = Box::pin(chooser.restore(present, &revert.restored, &evidence)).await?;
+        let removed = revert.removed();
+        if !only_removes && !removed.is_empty() && !choice.writes_nothing() && matches!(choice, Choice::Placed(_)) {
+            let name = workload_label(&present.reference);
+            inform(&[hint![format!("{name}: no resize removes {}; ", list(&removed)), new_pods.message()]]);
         }
-        Box::pin(Chooser { planner: &planner, ..*self }.restore(present, &goal, &evidence)).await
+        Ok(choice)
     }
 
     /// The printed `helm upgrade` reuses the installed values, because the release may have some that git lacks.
     fn name_reused_values(&self, workload: &WorkloadRef, revert: &Revert) {
-        let slots = revert.rejected.settings().map(|one| one.slot);
-        let removed = slots.filter(|slot| revert.restored.amount(slot).is_none()).collect::<Vec<_>>();
+        let removed = revert.removed();
         if removed.is_empty() {
             return;
         }

@@ -108,6 +108,12 @@ impl Revert {
     pub(crate) fn is_empty(&self) -> bool {
         self.restored.is_empty() && self.rejected.is_empty()
     }
+
+    /// The slots that the merge has added.
+    pub(crate) fn removed(&self) -> Vec<Slot> {
+        let slots = self.rejected.settings().map(|one| one.slot);
+        slots.filter(|slot| self.restored.amount(slot).is_none()).collect()
+    }
 }
 
 #[cfg(test)]

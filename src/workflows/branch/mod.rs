@@ -31,6 +31,7 @@ mod hold;
 pub(crate) mod ignored;
 pub(crate) mod merge;
 mod merged;
+pub(crate) mod merged_work;
 pub(crate) mod reach;
 pub(crate) mod reader;
 pub(crate) mod remote_tip;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::BranchReader;
 use super::deployed::Deployed;
+use super::merged_work::start_of_merged;
 use super::reader::reverted::{MergedChange, MergedChanges};
 use super::steps::{BranchCommands, Scope, StepPrinter, WorkTree};
 use crate::cli::args::selection::SelectionArgs;
@@ -19,9 +20,6 @@ use crate::repository::git_revert::CommitRange;
 
 const SHORT_ID: usize = 12;
 
-const IF_PROTECTED: &str =
-    "If the branch is protected, open a pull request, and end adopt with the command that merges it.";
-
 pub(super) struct MergeRevert<'a> {
     pub session: &'a Session,
     pub reader: &'a BranchReader,
@@ -36,7 +34,7 @@ impl MergeRevert<'_> {
             let heading =
                 format!("nothing was undone: this branch changes no values of {branch}. To undo an earlier merge:");
             let note = "COMMIT is the merge commit or the squashed commit, or FIRST^..LAST after a rebase.";
-            return self.print_commands(&heading, "COMMIT", Vec::new(), &[IF_PROTECTED, note]).await;
+            return self.print_commands(&heading, "COMMIT", Vec::new(), Some(note)).await;
         };
 
         let selection = SelectionArgs { all_namespaces: self.all_namespaces, ..SelectionArgs::default() };
@@ -66,7 +64,7 @@ impl MergeRevert<'_> {
             )
         };
         let deliveries = workloads.into_iter().map(|(workload, change)| (workload, change.delivery)).collect();
-        self.print_commands(&heading, &range.to_string(), deliveries, &[IF_PROTECTED]).await
+        self.print_commands(&heading, &range.to_string(), deliveries, None).await
     }
 
     /// A clone that has not fetched the merge looks like one that has its revert. Only the cluster tells them apart.
@@ -86,7 +84,7 @@ impl MergeRevert<'_> {
             return Ok(None);
         }
 
-        let Some(before) = git.start_of_merged(head, branch).await? else { return Ok(None) };
+        let Some(before) = start_of_merged(git, head, branch).await? else { return Ok(None) };
         let with_resources = git.changed_resource_files(&before, head).await?;
         Ok(Some(CommitRange { before, after: head.clone() }).filter(|_| !with_resources.is_empty()))
     }
@@ -96,7 +94,7 @@ impl MergeRevert<'_> {
         heading: &str,
         commits: &str,
         deliveries: Vec<(WorkloadRef, Delivery)>,
-        notes: &[&str],
+        note: Option<&str>,
     ) -> CommandResult<()> {
         let deployed = &self.deployed.branch;
         let flags = &self.session.connection_flags;
@@ -133,7 +131,7 @@ impl MergeRevert<'_> {
         for line in start.into_iter().chain(printer.lines()) {
             self.session.print_notice(&format!("  {line}"))?;
         }
-        notes.iter().try_for_each(|note| self.session.print_notice(note))
+        note.iter().try_for_each(|note| self.session.print_notice(note))
     }
 }
 

@@ -175,7 +175,7 @@ impl StepPrinter<'_> {
         let branch = shell_quote(&self.branch);
         match (self.is_detached, self.facts.route) {
             (false, _) => format!("{git} push -u {remote} {branch}"),
-            (true, Route::NewPullRequest) => format!("{git} push {remote} HEAD:refs/heads/{branch}"),
+            (true, Route::NewPullRequest | Route::Push) => format!("{git} push {remote} HEAD:refs/heads/{branch}"),
             (true, _) => "push HEAD to the branch of the pull request".to_owned(),
         }
     }
@@ -225,20 +225,26 @@ impl StepPrinter<'_> {
         lines
     }
 
+    /// A rebase, because the merge of a pull would have the deployed branch as its second parent.
     fn merge_by_push(&self) -> Vec<String> {
         let git = self.tree.git();
         let remote = shell_quote(&self.tree.remote);
         let base = shell_quote(self.base.as_deref().unwrap_or(HEAD));
         let UnsyncedDeploys { commands, instructions } = self.unsynced_deploys();
+        let then = if commands.is_empty() { String::new() } else { format!(" Deploy from the merged {base}.") };
 
         let merge =
-            [format!("{git} pull --no-rebase --no-edit {remote} {base}"), format!("{git} push {remote} HEAD:{base}")];
+            [format!("{git} pull --rebase --autostash {remote} {base}"), format!("{git} push {remote} HEAD:{base}")];
         let script = merge.into_iter().chain(commands).reduce(|first, next| Shell::NATIVE.chain(&first, &next));
         let script = script.unwrap_or_default();
 
         let held = self.adopt().map(|adopt| format!("{adopt} -- {}", Shell::NATIVE.script(&script)));
         let others = instructions.into_iter().map(|instruction| format!("while that waits, {instruction}"));
-        [held.unwrap_or(script)].into_iter().chain(others).collect()
+        let if_protected = format!(
+            "If {base} is protected, open a pull request, and put the command that merges it in place of the pull and \
+             the push.{then}"
+        );
+        [held.unwrap_or(script)].into_iter().chain(others).chain([if_protected]).collect()
     }
 
     fn adopt(&self) -> Option<String> {

@@ -79,7 +79,9 @@ impl CommitBranch {
         } else {
             state.stage
         };
-        let route = if !state.has_upstream && (self.branch.is_some() || !args.selection.is_git()) {
+        let route = if args.revert.is_some() {
+            Route::Push
+        } else if !state.has_upstream && (self.branch.is_some() || !args.selection.is_git()) {
             Route::NewPullRequest
         } else if args.selection.is_git() {
             Route::ApprovedPullRequest
@@ -112,17 +114,21 @@ impl CommitBranch {
         let needs_canary = items.iter().any(|item| item.proposed.is_some());
         let stage = if needs_canary { BranchStage::NeedsCanary } else { BranchStage::Ready };
         let synced = self.synced(items.iter().map(|item| item.deploy)).into_iter().find(|revision| *revision != HEAD);
-        let deliveries = items.iter().filter(|item| item.awaits_deploy()).map(|item| {
+        let deliveries = items.iter().filter(|item| item.awaits_deploy() || item.is_revert).map(|item| {
             (item.workload.clone(), Delivery { method: item.deploy.clone(), health_check: item.health_check })
         });
 
+        let base = synced.or(self.default_branch.as_deref());
+        let is_undo = base.is_some() && items.iter().all(|item| item.is_revert);
+        let route = if is_undo { Route::Push } else { Route::NewPullRequest };
+
         let printer = StepPrinter {
             tree: &self.tree,
-            facts: LoopFacts { stage, route: Route::NewPullRequest, is_misplaced: false, to_roll_back: Vec::new() },
+            facts: LoopFacts { stage, route, is_misplaced: false, to_roll_back: Vec::new() },
             commands: self.commands_for(items),
             branch: self.branch.clone().unwrap_or_else(|| branch_name(items)),
             is_detached: self.branch.is_none(),
-            base: synced.or(self.default_branch.as_deref()).map(str::to_owned),
+            base: base.map(str::to_owned),
             deliveries: deliveries.collect(),
             start_over: Vec::new(),
         };
@@ -132,7 +138,7 @@ impl CommitBranch {
         if !self.is_readable && self.files.is_some() && !tree.current_dir.starts_with(&tree.root) {
             lines.push(format!("Run adopt in {}, so that it can check these commits.", tree.shell_path("")));
         }
-        if items.iter().any(|item| item.needs_adopt) {
+        if !is_undo && items.iter().any(|item| item.needs_adopt) {
             lines.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
         }
         lines

@@ -46,6 +46,7 @@ pub(super) struct CommitBranch {
 }
 
 /// A workload whose values were committed.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about a commit")]
 pub(super) struct CommittedWorkload<'a> {
     workload: &'a WorkloadRef,
     commit: &'a str,
@@ -57,6 +58,8 @@ pub(super) struct CommittedWorkload<'a> {
     needs_new_pods: bool,
     /// It undoes a pull request, so the deployed branch may take no push.
     was_reviewed: bool,
+    /// It comes from `--revert`.
+    is_revert: bool,
     /// The values, if they need a canary first.
     proposed: Option<&'a ContainerResources>,
     /// The last step of its undo.
@@ -95,6 +98,7 @@ impl<'a> CommittedWorkload<'a> {
                 .undone
                 .as_ref()
                 .is_some_and(|run| run.started.is_from_git() || !run.started.task.is_rollout()),
+            is_revert: item.evidence.review.as_ref().is_some_and(|review| review.reverts.is_some()),
             proposed: (can_get_canary && item.evidence.needs_branch()).then(|| item.recommendation.containers()),
             eviction: item.undo.as_ref().and_then(Undo::eviction).filter(|_| !needs_new_pods),
         }

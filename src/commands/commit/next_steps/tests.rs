@@ -43,6 +43,7 @@ fn steps_in(checkout: &CommitBranch, deploy: &DeployMethod, namespaces: &[&str])
         needs_adopt: true,
         needs_new_pods: false,
         was_reviewed: false,
+        is_revert: false,
         proposed: None,
         eviction: None,
     });
@@ -157,6 +158,7 @@ fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
         needs_adopt: true,
         needs_new_pods: false,
         was_reviewed: false,
+        is_revert: false,
         proposed: None,
         eviction: None,
     });
@@ -212,6 +214,7 @@ fn a_hold_outlasts_the_health_check_of_flux(#[case] minutes: u64, #[case] want: 
         needs_adopt: true,
         needs_new_pods: false,
         was_reviewed: false,
+        is_revert: false,
         proposed: None,
         eviction: None,
     };

@@ -71,6 +71,11 @@ impl Recommendation {
         Ok(Self { workload, containers })
     }
 
+    /// For an edit that only removes values.
+    pub(crate) fn without_values(workload: WorkloadRef) -> Self {
+        Self { workload, containers: ContainerResources::new() }
+    }
+
     /// The target values by container name.
     pub fn containers(&self) -> &ContainerResources {
         &self.containers

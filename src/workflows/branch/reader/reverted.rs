@@ -11,6 +11,7 @@ use crate::core::review::revert::MergedValues;
 use crate::error::CommandResult;
 use crate::repository::committed::Delivery;
 use crate::repository::error::PlacementError;
+use crate::repository::git_commits::RemoteBranch;
 use crate::repository::git_revert::CommitRange;
 use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::selection::{self, Listed, list_in_scope};
@@ -33,7 +34,31 @@ pub(crate) struct MergedChange {
     pub delivery: Delivery,
 }
 
+impl MergedChanges {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.workloads.is_empty() && self.unreadable.is_empty()
+    }
+}
+
 impl BranchReader {
+    /// The branches that deploy the changed workloads, or else the default branch.
+    pub(crate) async fn branches_of(&self, changes: &MergedChanges) -> CommandResult<Vec<RemoteBranch>> {
+        let mut branches = Vec::new();
+        for workload in changes.workloads.keys() {
+            if let Ok(query) = self.query(workload).await?
+                && let Ok(deployed) = self.deployed(&query).await?
+                && !branches.contains(&deployed.branch)
+            {
+                branches.push(deployed.branch.clone());
+            }
+        }
+
+        if branches.is_empty() {
+            branches.extend(self.default_deployed().await?.map(|deployed| deployed.branch.clone()));
+        }
+        Ok(branches)
+    }
+
     /// Compares both ends of the `range` with the commit `now`. `session` must be a snapshot.
     pub(crate) async fn merged_changes(
         &self,
