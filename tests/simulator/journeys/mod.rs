@@ -31,4 +31,5 @@ mod pull_request;
 mod readability;
 mod recommend;
 mod requests;
+mod reverts;
 mod verify;
