@@ -56,7 +56,7 @@ on_pods() {
     jq -r '[.items[] | [.metadata.labels.app, .status.containerStatuses[0].resources.requests.cpu]] | unique | map(.[1]) | join(" ")'
 }
 in_git() { git -C ana fetch -q && git -C ana grep -ohP 'cpu: \K\w+' "origin/$1" -- app | xargs; } # BRANCH
-runs() { kubectl kapr status -n shop -o json | jq -c '[.items[].run.number]'; }
+runs() { kubectl kapr status -n shop -o json | jq -c '[.items[].run.run]'; }
 has_canary() { [[ $(on_pods) = *"$1"* ]]; }
 
 # ---- Gitea
