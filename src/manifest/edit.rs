@@ -309,7 +309,7 @@ pub(crate) fn quote_if_json(text: &str, json: bool) -> String {
 
 /// `key: value` in a flow map.
 pub(super) fn flow_entry(key: &str, value: &str, json: bool) -> String {
-    format!("{}: {value}", quote_if_json(key, json))
+    format!("{}: {value}", if json { serde_json::Value::from(key).to_string() } else { key_text(key) })
 }
 
 /// `{a: {b: value}}` for the keys `a` and `b`.
@@ -330,13 +330,24 @@ fn flow_quantities(values: &[(ResourceKey, u64)], json: bool) -> String {
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
+/// With quotes if YAML would read it as anything but this string, as it does `yes` and `007`.
+fn key_text(key: &str) -> String {
+    let has_plain_start = key.starts_with(|first: char| first.is_alphabetic() || first == '_');
+    let has_plain_characters = key.chars().all(|next| next.is_alphanumeric() || "_-./ ".contains(next));
+    let is_keyword =
+        ["y", "n", "yes", "no", "on", "off", "true", "false", "null"].contains(&key.to_lowercase().as_str());
+
+    let is_plain = has_plain_start && has_plain_characters && !is_keyword && !key.ends_with(' ');
+    if is_plain { key.to_owned() } else { serde_json::Value::from(key).to_string() }
+}
+
 /// Keys in block style, each nested in the one before, at `indent`. The caller indents the first line.
 pub(super) fn nested_keys(keys: &[&str], indent: usize, layout: Layout) -> String {
-    let line = |(depth, key): (usize, &&str)| match depth {
+    let line = |(depth, key): (usize, String)| match depth {
         0 => format!("{key}:"),
         _ => format!("{}{key}:", layout.line(indent + depth * layout.map_indent)),
     };
-    keys.iter().enumerate().map(line).collect()
+    keys.iter().map(|key| key_text(key)).enumerate().map(line).collect()
 }
 
 /// `requests` and `limits` nested under the keys of `path`, at `indent`. The caller indents the first line.

@@ -93,7 +93,8 @@ impl FleetJob<'_> {
         };
         let recommendation = format!("{MOUNT_PATH}/$(JOB_COMPLETION_INDEX).yaml");
         let mut args = vec!["rollout".to_owned(), "-f".to_owned(), recommendation, "--yes".to_owned()];
-        args.extend(self.reason.map(|reason| format!("--reason={reason}")));
+        // Kubernetes expands `$(NAME)` in an argument, and turns `$$` into `$`.
+        args.extend(self.reason.map(|reason| format!("--reason={}", reason.replace('$', "$$"))));
         let sources = config_map_names.iter().map(|name| json!({"configMap": {"name": name}})).collect::<Vec<_>>();
         json!({
             "apiVersion": "batch/v1",

@@ -1,5 +1,6 @@
 //! The next step after a refusal: the question that names the source, or what `--allow-shared` would change.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::edit::owner_patches::missing_setup;
@@ -91,10 +92,12 @@ impl Lookup<'_> {
 
         let declared = self.options.declared_release().map(|declared| declared.values_files.clone());
         let files = declared.filter(|files| !files.is_empty()).unwrap_or_else(|| vec![shared.to_owned()]);
+        let flags = files.iter().chain([&own]).map(|file| format!("--values-file {}", shell_word(file)));
         format!(
-            "give release {release} a last values file of its own: add `-f {own}` to its Helm command, and repeat this \
-             command with `--values-file {} --values-file {own}`; kapr then creates the file",
-            files.join(" --values-file ")
+            "give release {release} a last values file of its own: add `-f {}` to its Helm command, and repeat this \
+             command with `{}`; kapr then creates the file",
+            shell_word(&own),
+            flags.collect::<Vec<_>>().join(" ")
         )
     }
 
@@ -167,4 +170,8 @@ impl Lookup<'_> {
     fn of_other_cluster(&self, subject: &str) -> String {
         format!("the entry for {subject} in {CONFIG_FILE} is for another cluster than this one ({})", self.live.cluster)
     }
+}
+
+fn shell_word(path: &str) -> Cow<'_, str> {
+    shlex::try_quote(path).unwrap_or_default()
 }

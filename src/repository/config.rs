@@ -12,6 +12,7 @@ use serde_json::json;
 use super::files::join;
 use super::json::{items, key};
 use super::live::LiveSource;
+use crate::core::base::quote::quote;
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::{self, Segment};
@@ -113,7 +114,15 @@ impl ReleaseEntry {
 }
 
 fn normalize_path(path: &mut String, text: &str) -> Result<(), InputError> {
-    let is_relative = !path.starts_with(['/', '~']) && !path.contains([':', '\\']);
+    if path.contains([':', '\\']) {
+        return Err(error_at(
+            text,
+            path,
+            &format!("a path must have no colon and no backslash; rename {}", quote(path)),
+        ));
+    }
+
+    let is_relative = !path.starts_with(['/', '~']);
     let is_in_git_directory = path.split('/').any(|name| name.eq_ignore_ascii_case(".git"));
     let Some(inside) = join("", path).filter(|_| is_relative && !is_in_git_directory) else {
         return Err(error_at(text, path, "a path must start at the root of the repository, and stay inside it"));
@@ -199,10 +208,17 @@ impl RepositoryConfig {
     }
 
     /// The text of the file, which was `text` for the `earlier` entries. It keeps its comments if entries were only added.
-    pub(crate) fn to_text(&self, earlier: &Self, text: &str, layout: Layout) -> String {
+    /// It fails if the result could not be read, because that would block every workload.
+    pub(crate) fn to_text(&self, earlier: &Self, text: &str, layout: Layout) -> Result<String, InputError> {
         let header = if self.overlays.is_empty() { HEADER } else { HEADER_WITH_OVERLAYS };
-        self.appended_to(earlier, text, layout)
-            .unwrap_or_else(|| header.replace('\n', layout.newline) + &layout.block(&json!(self), 0) + layout.newline)
+        let text = self
+            .appended_to(earlier, text, layout)
+            .unwrap_or_else(|| header.replace('\n', layout.newline) + &layout.block(&json!(self), 0) + layout.newline);
+
+        match Self::read(&text) {
+            Ok(_) => Ok(text),
+            Err(error) => Err(InputError { span: None, text: format!("cannot declare this source: {}", error.text) }),
+        }
     }
 
     fn appended_to(&self, earlier: &Self, text: &str, layout: Layout) -> Option<String> {
@@ -253,7 +269,7 @@ mod tests {
         let text = include_str!("../../tests/fixtures/0.9.0/kapr.yaml");
         let config = RepositoryConfig::read(text).unwrap();
         assert_eq!(config.charts[0].values_paths["app"], "spec.values.api.resources");
-        assert_eq!(config.to_text(&RepositoryConfig::default(), "", Layout::default()), text);
+        assert_eq!(config.to_text(&RepositoryConfig::default(), "", Layout::default()).unwrap(), text);
     }
 
     #[test]
@@ -265,7 +281,7 @@ mod tests {
 
         let without_helmfiles = RepositoryConfig { helmfiles: Vec::new(), ..config.clone() };
         let (earlier_text, _) = text.split_once("helmfiles:").unwrap();
-        assert_eq!(config.to_text(&without_helmfiles, earlier_text, Layout::default()), text);
+        assert_eq!(config.to_text(&without_helmfiles, earlier_text, Layout::default()).unwrap(), text);
     }
 
     #[test]
@@ -293,7 +309,7 @@ mod tests {
         let entry = HelmfileEntry { environment: "prod".to_owned(), namespace: None, cluster: None };
         let config = RepositoryConfig { helmfiles: vec![entry], ..earlier.clone() };
         assert_eq!(
-            config.to_text(&earlier, TEXT, Layout::default()),
+            config.to_text(&earlier, TEXT, Layout::default()).unwrap(),
             format!("{TEXT}helmfiles:\n- environment: prod\n")
         );
     }

@@ -97,6 +97,8 @@ pub enum Absence {
     OtherValues { release: String },
     #[error("no manifest that git tracks has its kind and name; a new one must be committed first")]
     NoManifest,
+    #[error("{file} may have it, but cannot be read: {reason}")]
+    UnreadableManifest { file: String, reason: String },
 }
 
 impl Absence {

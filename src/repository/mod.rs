@@ -15,7 +15,7 @@ use std::sync::Arc;
 mod advice;
 mod ahead;
 pub(crate) mod committed;
-mod config;
+pub(crate) mod config;
 mod consumers;
 pub(crate) mod deploy;
 mod discovery;

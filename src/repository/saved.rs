@@ -254,7 +254,11 @@ impl Lookup<'_> {
         }
 
         let layout = self.catalog.layout_near(self.options.values_file.as_deref().unwrap_or(CONFIG_FILE));
-        Ok((config != earlier).then(|| config.to_text(&earlier, &self.snapshot.masked_text(CONFIG_FILE), layout)))
+        if config == earlier {
+            return Ok(None);
+        }
+        let text = config.to_text(&earlier, &self.snapshot.masked_text(CONFIG_FILE), layout);
+        text.map(Some).map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))
     }
 
     /// `None` unless `--file` has chosen this source, and kapr would not have, or only with doubts.

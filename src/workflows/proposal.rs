@@ -6,7 +6,7 @@ use crate::cli::args::workload::parse_with;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::review::proposal::Proposal;
-use crate::render::term::text::sanitize;
+use crate::render::term::text::{sanitize, unescape};
 use crate::repository::git::{Git, GitError};
 use crate::source::{LoadedRecommendation, from_set};
 
@@ -32,6 +32,11 @@ impl Proposal {
         let (workload, values) = (loaded.recommendation.workload.clone(), loaded.recommendation.containers().clone());
         let (commit, uid, replaced) = ("HEAD".to_owned(), String::new(), ContainerResources::new());
         Self { commit, workload, values, replaced, uid, from: file_name(loaded), file: None }
+    }
+
+    /// A trailer keeps no tab, and no space at its ends.
+    pub(crate) fn is_from(&self, file_name: &str) -> bool {
+        sanitize(&self.from).trim() == sanitize(file_name).trim()
     }
 
     /// Its `--file`, which is the source only of the workload that it was made for.
@@ -61,7 +66,8 @@ impl Proposal {
                 loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default()
             });
             let [from, uid] = [FROM, UID].map(|name| field(name).next().unwrap_or_default());
-            Some(Self { commit: commit.to_owned(), workload, values, replaced, uid, from, file: field(FILE).next() })
+            let file = field(FILE).next().map(|file| unescape(&file));
+            Some(Self { commit: commit.to_owned(), workload, values, replaced, uid, from: unescape(&from), file })
         };
         lines.chunk_by(|_, next| !next.starts_with(WORKLOAD)).rev().filter_map(read).collect()
     }
@@ -113,6 +119,15 @@ mod tests {
         let proposal = Proposal::in_message("0a1b", message).remove(0);
         assert_eq!(proposal.values, containers(&[("app", "requests.cpu=40m")]));
         assert!(message.ends_with(&proposal.trailers()), "{proposal:?}");
+    }
+
+    #[test]
+    fn a_combining_mark_that_an_earlier_version_has_escaped_is_read() {
+        let trailers =
+            "Kapr-Workload: shop/deployment/web\nKapr-From: re\\u{301}duire.yaml\nKapr-File: e\\u{301}.tmpl\n";
+        let proposal = Proposal::in_message("0a1b", trailers).remove(0);
+        assert!(proposal.is_from("re\u{301}duire.yaml"));
+        assert_eq!(proposal.file.as_deref(), Some("e\u{301}.tmpl"));
     }
 
     #[test]

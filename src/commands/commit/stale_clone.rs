@@ -16,7 +16,7 @@ use crate::core::model::suggestion::{command, hint, shell};
 use crate::core::review::Retraction;
 use crate::core::review::history::undo_marker;
 use crate::error::{CommandError, CommandResult};
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{refspec_word, shell_quote};
 use crate::repository::git_commits::RemoteBranch;
 use crate::repository::git_remote::RemoteTip;
 use crate::workflows::validated_values::WorkloadState;
@@ -57,7 +57,7 @@ impl Chooser<'_> {
             format_values(&unpulled)
         );
         let rebase = if base == head { "" } else { " --rebase" };
-        let pull = format!("git pull{rebase} {} {}", shell_quote(&branch.remote), shell_quote(&branch.branch));
+        let pull = format!("git pull{rebase} {} {}", shell_quote(&branch.remote), refspec_word(&branch.branch));
         Err(CommandError::refused(message).hint(format!("run `{pull}`, then commit again")))
     }
 

@@ -246,7 +246,7 @@ impl Chooser<'_> {
         let proposals = proposed.earlier.iter().filter(|one| one.workload == present.reference).collect::<Vec<_>>();
         let mut rejected = Rejected::default();
         for &proposal in &proposals {
-            let is_from_these_files = proposed.loaded.iter().any(|loaded| file_name(loaded) == proposal.from);
+            let is_from_these_files = proposed.loaded.iter().any(|loaded| proposal.is_from(&file_name(loaded)));
             let reason = match present.standing.verdict(&live.template, &proposal.values) {
                 ProposalVerdict::Failed(reason) => reason,
                 ProposalVerdict::Open if is_from_these_files => format!("{} no longer has them", proposal.from),

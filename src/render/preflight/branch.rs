@@ -6,7 +6,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::objection::Objection;
 use crate::render::deploy;
 use crate::render::term::shell::Shell;
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{refspec_word, shell_quote};
 
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
     let commit = command("commit", workload);
@@ -31,8 +31,9 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             [take_out].into_iter().chain(allow).collect()
         }
         Objection::ReplacedUpstream { upstream, .. } => {
-            let remote_and_branch = upstream.splitn(2, '/').map(shell_quote).collect::<Vec<_>>().join(" ");
-            vec![hint!["to get its values: ", shell(format!("git pull --rebase {remote_and_branch}"))]]
+            let (remote, branch) = upstream.split_once('/').unwrap_or(("origin", upstream));
+            let pull = format!("git pull --rebase {} {}", shell_quote(remote), refspec_word(branch));
+            vec![hint!["to get its values: ", shell(pull)]]
         }
         Objection::EmptyUndo { deployed_branch, needs_new_branch: true, run, .. } => {
             let start = shell_quote(deployed_branch);

@@ -3,12 +3,13 @@
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{Suggestion, from_git};
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::report::code_span;
 use crate::render::review::BranchReview;
 
 /// The paragraphs after the values.
 pub(super) fn advice(branches: &[BranchReview], has_changes: bool, flags: &ConnectionFlags) -> String {
     let rollback = flags.message(Suggestion::kapr("rollback").operand("TYPE/NAME").in_namespace("NAMESPACE"));
-    let undo = format!("\nTo undo them, run `{rollback}`; after a merge, also `commit` and `adopt`.\n");
+    let undo = format!("\nTo undo them, run {}; after a merge, also `commit` and `adopt`.\n", code_span(&rollback));
     let undo = if has_changes { undo } else { String::new() };
     if branches.is_empty() {
         return undo;
@@ -23,11 +24,11 @@ pub(super) fn advice(branches: &[BranchReview], has_changes: bool, flags: &Conne
     } else {
         ", and replaces the pods unless this text says otherwise"
     };
-    let adopt = flags.message(Suggestion::kapr("adopt"));
+    let adopt = code_span(&flags.message(Suggestion::kapr("adopt")));
     format!(
         "{undo}\nIf a value is too low, edit it on this branch. To keep it from being lowered again, also annotate the \
          workload there, as in `kapr.dev/min: app=requests.cpu=500m`. \
-         A merge without `{adopt}` waits for no canary{restarts}.\n"
+         A merge without {adopt} waits for no canary{restarts}.\n"
     )
 }
 

@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use super::{FRAME, Section, ValueRow, code};
 use crate::core::model::resources::ResourceKey;
 use crate::core::status::report::RequestsChange;
+use crate::render::report::code_span;
 use crate::render::term::text::plural;
 use crate::render::value_change::ValueChange;
 
@@ -81,7 +82,8 @@ impl Namespaces {
             return [table, full];
         }
 
-        let note = format!("\nFor all values of a namespace, with their usage and reasons, run `{details}`.\n");
+        let note =
+            format!("\nFor all values of a namespace, with their usage and reasons, run {}.\n", code_span(details));
         let mut brief = self.values(Namespace::in_brief, note + afterword);
         if table.reserved() + brief.reserved() <= room {
             return [table, brief];

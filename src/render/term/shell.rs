@@ -1,5 +1,7 @@
 //! The syntax of the commands that kapr prints for the user to paste.
 
+use super::text::is_invisible;
+
 /// PowerShell also ends a string at the typographic forms.
 const SINGLE_QUOTES: [char; 5] = ['\'', '\u{2018}', '\u{2019}', '\u{201a}', '\u{201b}'];
 
@@ -82,6 +84,14 @@ impl Shell {
 
 /// A NUL byte, which no argument can contain, gives an empty result.
 fn posix_word(word: &str) -> String {
+    // A screen shows no invisible character, so the shell must produce it.
+    if let Some((at, invisible)) = word.match_indices(is_invisible).next() {
+        let octal = invisible.bytes().map(|byte| format!("\\{byte:o}")).collect::<Vec<_>>().concat();
+        let [before, after] = [&word[..at], &word[at + invisible.len()..]]
+            .map(|part| if part.is_empty() { String::new() } else { posix_word(part) });
+        return format!("{before}\"$(printf '{octal}')\"{after}");
+    }
+
     let quote = |text| shlex::try_quote(text).unwrap_or_default();
     // shlex would quote every `--flag=value`.
     let has_safe_parts = word.split('=').all(|part| part.is_empty() || quote(part) == part);

@@ -15,7 +15,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 pub(crate) const ELLIPSIS: &str = "…";
 
 /// Escapes every character that could move the cursor or hide, reorder or join text: C0 and C1 controls (including ESC,
-/// CR and newline) and all zero-width characters (bidirectional overrides, combining marks, variation selectors, tags).
+/// CR and newline) and invisible characters (bidirectional overrides, variation selectors, tags). Combining marks stay.
 ///
 /// Names and messages in a cluster may come from users with fewer permissions than the reader.
 pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
@@ -58,10 +58,42 @@ pub(crate) fn sanitize_json(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
+/// The inverse of [`sanitize`] for a text without backslashes and tabs. It also reads the escaped combining marks of
+/// versions before 0.12.0.
+pub(crate) fn unescape(text: &str) -> String {
+    let mut parts = text.split('\\');
+    let mut out = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match split_escape(part) {
+            Some((character, rest)) => out.extend([character].into_iter().chain(rest.chars())),
+            None => out.extend(["\\", part]),
+        }
+    }
+    out
+}
+
+/// The character that the text after a backslash stands for, and the rest of that text.
+fn split_escape(text: &str) -> Option<(char, &str)> {
+    let (digits, rest) = match text.split_at_checked(1)? {
+        ("n", rest) => return Some(('\n', rest)),
+        ("r", rest) => return Some(('\r', rest)),
+        ("x", rest) => rest.split_at_checked(2)?,
+        ("u", rest) => rest.strip_prefix('{')?.split_once('}')?,
+        _ => return None,
+    };
+    Some((char::from_u32(u32::from_str_radix(digits, 16).ok()?)?, rest))
+}
+
 fn is_printable(c: char) -> bool {
-    // The soft hyphen has a nominal width but is invisible in most terminals. The two separators break lines in some
-    // log viewers.
-    !matches!(c, '\u{ad}' | '\u{2028}' | '\u{2029}') && c.width().is_some_and(|columns| columns > 0)
+    !c.is_control() && !is_invisible(c)
+}
+
+/// Unicode's default ignorable code points, the annotation marks, and two separators that break lines in some log viewers.
+pub(super) const fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}')
+        || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}')
+        || matches!(c, '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}')
+        || matches!(c, '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
 /// The display width of `text`.
@@ -281,6 +313,24 @@ pub(crate) fn shell_quote(word: &str) -> String {
     Shell::NATIVE.quote(word)
 }
 
+/// A branch as the refspec of `git push`, `pull` or `fetch`. A leading `+` would force the update of another branch.
+pub(crate) fn refspec_word(branch: &str) -> String {
+    shell_quote(&full_if_ambiguous(branch))
+}
+
+pub(crate) fn full_if_ambiguous(branch: &str) -> String {
+    if branch.starts_with(['+', '-']) { format!("refs/heads/{branch}") } else { branch.to_owned() }
+}
+
+/// The value of `-f` for kubectl and Helm, which read it as a line of CSV.
+pub(crate) fn file_list_word(path: &str) -> String {
+    if path.contains([',', '"']) {
+        shell_quote(&format!("\"{}\"", path.replace('"', "\"\"")))
+    } else {
+        shell_quote(path)
+    }
+}
+
 /// `a, b and c`.
 pub(crate) fn join_with_and(parts: &[String]) -> String {
     match parts {
@@ -305,7 +355,7 @@ mod tests {
     #[case("iso\u{2066}x\u{2069}", "iso\\u{2066}x\\u{2069}")]
     #[case("zero\u{200b}width\u{feff}", "zero\\u{200b}width\\u{feff}")]
     #[case("soft\u{ad} sep\u{2028}", "soft\\xad sep\\u{2028}")]
-    #[case("z\u{301}", "z\\u{301}")]
+    #[case("z\u{301} น้ำ कुछ", "z\u{301} น้ำ कुछ")]
     #[case("tag\u{e0041}", "tag\\u{e0041}")]
     fn cluster_text_cannot_reach_the_terminal(#[case] text: &str, #[case] want: &str) {
         assert_eq!(sanitize(text), want);
@@ -408,7 +458,8 @@ mod tests {
         #[test]
         fn sanitized_text_has_no_control_character(text in "\\PC{0,10}[\\x00-\\x1f\\u{7f}-\\u{9f}\\u{200b}-\\u{200f}\\u{202a}-\\u{202e}]{0,5}") {
             let safe = sanitize(&text);
-            prop_assert!(safe.chars().all(|c| c.width().is_some_and(|w| w > 0)));
+            let is_format = |c| matches!(c, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}');
+            prop_assert!(!safe.chars().any(|c| c.is_control() || is_format(c)));
         }
     }
 }

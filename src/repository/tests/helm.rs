@@ -44,6 +44,9 @@ pub(super) fn environments(resources: &str, defaults: &str, values: &str) -> Wor
 #[case::no_default("{{ toJson .Values.api.podResources }}", "api: {}\n", RESOURCES)]
 #[case::flat_key("{requests: {cpu: {{ .Values.cpuRequests }} } }", "cpuRequests: 50m\n", "")]
 #[case::list_item("{{ toJson (index .Values.pods 1).size }}", "", "pods:\n- size: {}\n- size: {requests: {cpu: 1m}}\n")]
+#[case::key_like_a_boolean("{{ toJson (index .Values \"yes\").resources }}", "'yes': {resources: {}}\n", "")]
+#[case::key_like_a_number("{{ toJson (index .Values \"007\").resources }}", "'007': {resources: {}}\n", "")]
+#[case::key_with_a_comment("{{ toJson (index .Values \"@a: b #c\").resources }}", "'@a: b #c': {resources: {}}\n", "")]
 #[case::replaced_default(
     "{{ .Values.resources | default .Values.fallback | toJson }}",
     "fallback: {requests: {cpu: 1m, memory: 1Gi}}\n",

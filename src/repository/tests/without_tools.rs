@@ -30,6 +30,16 @@ fn a_plain_manifest_is_found_by_kind_name_and_namespace() {
 }
 
 #[test]
+fn a_manifest_that_is_nested_too_deeply_is_named() {
+    let deep = format!("{WEB}extra: {}{}\n", "[".repeat(201), "]".repeat(201));
+    let refusal = tree(&[("web.yaml", &deep)]).refusal();
+    assert!(
+        refusal.ends_with("web.yaml may have it, but cannot be read: nested more than 200 levels deep"),
+        "{refusal}"
+    );
+}
+
+#[test]
 fn identical_candidates_need_a_flag_or_an_owner() {
     let files = [("a/web.yaml", WEB), ("b/web.yaml", WEB), ("argo/b.yaml", &application("web-b", "{path: b}"))];
     let mut named = tree(&files[..2]);

@@ -12,7 +12,7 @@ use crate::core::model::suggestion::{Hint, Suggestion, hint, shell};
 use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{full_if_ambiguous, shell_quote};
 use crate::repository::committed::Synced;
 use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
@@ -133,7 +133,8 @@ impl Problem {
 
     fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
         let name = branch.unwrap_or("BRANCH");
-        let fetch = format!("git fetch {remote} {}", shell_quote(&format!("{name}:refs/remotes/{remote}/{name}")));
+        let refspec = format!("{}:refs/remotes/{remote}/{name}", full_if_ambiguous(name));
+        let fetch = format!("git fetch {} {}", shell_quote(remote), shell_quote(&refspec));
         match branch {
             Some(branch) => {
                 Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: shell(fetch) }

@@ -14,7 +14,7 @@ use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::review::Untested;
 use crate::error::{CommandError, CommandResult};
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{refspec_word, shell_quote};
 use crate::repository::git::Git;
 use crate::repository::git_commits::RemoteBranch;
 use crate::repository::git_remote::RemoteTip;
@@ -120,7 +120,7 @@ impl PendingMerge {
 async fn pull_command(git: &Git, pushed: &RemoteBranch) -> Hint {
     let remote = shell_quote(&pushed.remote);
     if git.branch().await.is_some() {
-        return shell(format!("git pull --rebase {remote} {}", shell_quote(&pushed.branch)));
+        return shell(format!("git pull --rebase {remote} {}", refspec_word(&pushed.branch)));
     }
     shell(format!("git fetch {remote} && git switch --detach {}", shell_quote(&pushed.name())))
 }

@@ -9,9 +9,11 @@
 use serde_json::{Value, json};
 
 use super::facts::{Mismatch, Remaining, rule_out};
+use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
+use crate::repository::files::is_yaml;
 
 use crate::repository::error::{Absence, PlacementError};
 use crate::repository::files::is_kustomization;
@@ -92,11 +94,23 @@ impl Lookup<'_> {
         self.select_by_facts(sources, &failures)
     }
 
+    /// The first file that names the workload, and that does not parse. A template need not.
+    fn unreadable_manifest(&self) -> Option<Absence> {
+        let words = [self.workload.kind.name(), &self.workload.name];
+        let mut texts = self.snapshot.files.texts().filter(|(file, text)| is_yaml(file) && !text.contains("{{"));
+        texts.find_map(|(file, text)| {
+            let error = tree::parse(Some(text).filter(|text| words.iter().all(|word| text.contains(word)))?).err()?;
+            Some(Absence::UnreadableManifest { file: file.to_owned(), reason: error.text })
+        })
+    }
+
     fn why_no_candidate(&self) -> Absence {
         if let Some(owner) = self.live.owner() {
             return Absence::OtherRepository { owner: owner.to_string() };
         }
-        let Some(release) = self.live.release_name().map(str::to_owned) else { return Absence::NoManifest };
+        let Some(release) = self.live.release_name().map(str::to_owned) else {
+            return self.unreadable_manifest().unwrap_or(Absence::NoManifest);
+        };
         match self.installed_values() {
             None => Absence::UnreadableRelease { release },
             Some(installed) if installed.is_empty() => Absence::NoValues { release },
