@@ -41,6 +41,11 @@ pub enum DeployMethod {
 }
 
 impl DeployMethod {
+    /// The upgrade that kapr prints reuses the release's values, so it removes none.
+    pub(crate) fn for_removal(self) -> Self {
+        if matches!(self, Self::HelmUpgrade { .. }) { Self::Unknown } else { self }
+    }
+
     pub(crate) const fn other_image(&self) -> Option<&OtherImage> {
         if let Self::SetsImage(image) = self { Some(image) } else { None }
     }

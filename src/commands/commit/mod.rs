@@ -7,6 +7,8 @@ mod declare;
 mod edits;
 mod hazards;
 mod history;
+#[cfg(test)]
+mod name_tests;
 mod next_steps;
 mod output;
 mod overwrite;

@@ -127,7 +127,11 @@ impl Chooser<'_> {
         });
 
         let chooser = Chooser { planner: &planner, ..*self };
-        let choice = Box::pin(chooser.restore(present, &revert.restored, &evidence)).await?;
+        let mut choice = Box::pin(chooser.restore(present, &revert.restored, &evidence)).await?;
+        if only_removes && let Choice::Placed(item) = &mut choice {
+            item.placement.deploy = item.placement.deploy.clone().for_removal();
+        }
+
         let removed = revert.removed();
         if !only_removes && !removed.is_empty() && !choice.writes_nothing() && matches!(choice, Choice::Placed(_)) {
             let name = workload_label(&present.reference);

@@ -108,16 +108,26 @@ impl RangeChooser<'_> {
         }
 
         match work {
-            WorkSide::First => Ok(other),
+            WorkSide::First => {
+                if other.changes.is_empty() && !usual.changes.is_empty() {
+                    note(hint![
+                        "this merge has only caught up with the deployed branch; if you want ",
+                        self.offer(&usual)
+                    ]);
+                }
+                Ok(other)
+            }
             WorkSide::Second => Ok(usual),
             WorkSide::ProbablySecond | WorkSide::Unclear if other.changes.is_empty() => Ok(usual),
             WorkSide::ProbablySecond => {
-                note(hint!["the other side of this merge has changed values too; ", self.offer(&other)]);
+                note(hint!["the other side of this merge has changed values too; if you want ", self.offer(&other)]);
                 Ok(usual)
             }
-            WorkSide::Unclear => Err(CommandError::refused("kapr cannot tell which side of this merge to take back")
-                .hint(self.offer(&other))
-                .hint(self.offer(&usual))),
+            WorkSide::Unclear => {
+                Err(CommandError::refused("kapr cannot tell which side of this merge to take back; choose one")
+                    .hint(self.offer(&other))
+                    .hint(self.offer(&usual)))
+            }
         }
     }
 
@@ -127,10 +137,7 @@ impl RangeChooser<'_> {
             if self.work_side(merge, &whole).await? == WorkSide::First {
                 let update = self.side(CommitRange::new(&whole.range.before, &merge.second)).await?;
                 if !update.changes.is_empty() {
-                    note(hint![
-                        "the values that the deployed branch has received meanwhile stay; ",
-                        self.offer(&update)
-                    ]);
+                    note(hint!["values that are not from these commits stay; only if you want ", self.offer(&update)]);
                 }
                 return self.side(CommitRange::new(&merge.second, &whole.range.after)).await;
             }

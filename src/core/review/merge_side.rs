@@ -91,8 +91,11 @@ impl MergeFacts<'_> {
         match target.filter(|target| *target != source) {
             Some(target) if self.deployed.contains(&target) => Some(WorkSide::Second),
             Some(_) => is_from_deployed.then_some(WorkSide::First),
-            // Either a pull on the deployed branch, or the merge of a fork's branch of the same name.
-            None if is_from_deployed => self.is_own_origin.then_some(WorkSide::First),
+            // The merge of a fork's branch of the same name.
+            None if is_from_deployed && !self.is_own_origin => None,
+            // A pull on the deployed branch itself joins two lines of work, and either may be meant.
+            None if is_from_deployed && self.second_has_trailers && !self.first_has_trailers => Some(WorkSide::Unclear),
+            None if is_from_deployed => Some(WorkSide::First),
             None => target.is_none().then_some(WorkSide::Second),
         }
     }
@@ -137,6 +140,14 @@ mod tests {
     #[case("Catch up", Unclear)]
     fn a_subject_names_the_side(#[case] subject: &str, #[case] want: WorkSide) {
         assert_eq!(facts(subject, "main").work_side(), want);
+    }
+
+    #[rstest]
+    #[case("Merge branch 'main' of ../remote", Unclear)]
+    #[case("Merge branch 'main' of ../remote into by-hand", First)]
+    fn a_pull_may_bring_a_proposal(#[case] subject: &str, #[case] want: WorkSide) {
+        let facts = MergeFacts { first_has_trailers: false, second_has_trailers: true, ..facts(subject, "main") };
+        assert_eq!(facts.work_side(), want);
     }
 
     #[rstest]

@@ -71,10 +71,22 @@ pub(super) async fn start_of_merged(
 
     for position in git.earlier_positions(deployed).await? {
         if let Some(base) = git.base_before(head, &position).await? {
-            return Ok(Some(base));
+            return after_last_update(git, base, head, deployed).await.map(Some);
         }
     }
     start_of_updated(git, head, deployed).await
+}
+
+/// An update of the branch may have brought commits that this clone has never seen on the deployed one.
+async fn after_last_update(git: &Git, base: String, head: &str, deployed: &RemoteBranch) -> Result<String, GitError> {
+    for merge in git.mainline_merges(&CommitRange::new(&base, head)).await? {
+        if git.is_ancestor(&base, &merge.second).await?
+            && work_side(git, &merge, std::slice::from_ref(deployed)).await? == WorkSide::First
+        {
+            return Ok(merge.second);
+        }
+    }
+    Ok(base)
 }
 
 /// The start of a branch whose last commit is an update from the deployed one.

@@ -122,7 +122,10 @@ async fn merged_into(findings: &[Finding], reader: &BranchReader) -> CommandResu
     let has_merged_run =
         findings.iter().flat_map(|finding| &finding.steps).any(|step| matches!(step, Undo::Merged { .. }));
     Ok(deployed.filter(|deployed| {
+        // The forge may have updated the branch before it has merged it.
+        let is_merged_upstream = deployed.checkout.has_newer_upstream() && deployed.base == reader.head;
         has_merged_run
+            || (is_merged_upstream && !has_open_cut)
             || matches!(deployed.checkout, Checkout::Merged { .. })
             || (deployed.checkout.is_deployed_branch() && !findings.is_empty() && !has_open_cut)
     }))

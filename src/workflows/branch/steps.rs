@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::review::steps::{LoopFacts, LoopStep, Route};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{file_list_word, refspec_word, shell_quote};
 use crate::repository::committed::Delivery;
 use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
@@ -99,28 +99,38 @@ impl WorkTree {
         if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) }
     }
 
-    /// A path in the work tree as a shell word: relative if it is below the current directory.
+    /// A path in the work tree as a shell word.
     pub(crate) fn shell_path(&self, path: &str) -> String {
+        shell_quote(&self.path_for_user(path))
+    }
+
+    /// Relative if it is below the current directory.
+    fn path_for_user(&self, path: &str) -> String {
         let absolute = self.root.join(path);
         let path = match absolute.strip_prefix(&self.current_dir) {
             Ok(relative) => Path::new(".").join(relative),
             Err(_) => absolute.clone(),
         };
-        shell_quote(&path.components().as_path().to_string_lossy())
+        path.components().as_path().to_string_lossy().into_owned()
+    }
+
+    fn file_flag(&self, path: &str) -> String {
+        format!("-f {}", file_list_word(&self.path_for_user(path)))
     }
 
     pub(crate) fn deploy_step(&self, method: &DeployMethod, namespace: &str) -> DeployStep {
         match method {
             DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
-                let flag = if *is_kustomization { "-k" } else { "-f" };
-                let apply = Suggestion::kubectl("apply").operand(flag).operand(self.shell_path(path));
+                let source =
+                    if *is_kustomization { format!("-k {}", self.shell_path(path)) } else { self.file_flag(path) };
+                let apply = Suggestion::kubectl("apply").operand(source);
                 let apply = if *needs_namespace { apply.in_namespace(namespace) } else { apply };
                 DeployStep::Command(self.flags.show(apply))
             }
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
                 let (release, namespace) = (shell_quote(release), shell_quote(namespace));
                 let chart = self.shell_path(chart);
-                let files: Vec<_> = values_files.iter().map(|file| format!(" -f {}", self.shell_path(file))).collect();
+                let files: Vec<_> = values_files.iter().map(|file| format!(" {}", self.file_flag(file))).collect();
                 let upgrade = Suggestion::of(Program::Helm, "upgrade").operand(release).operand(chart);
                 // `--reset-then-reuse-values` merges values in the order that the edit was verified with: the chart's
                 // defaults, the installed values, then the files.
@@ -174,7 +184,7 @@ impl StepPrinter<'_> {
         let remote = shell_quote(&self.tree.remote);
         let branch = shell_quote(&self.branch);
         match (self.is_detached, self.facts.route) {
-            (false, _) => format!("{git} push -u {remote} {branch}"),
+            (false, _) => format!("{git} push -u {remote} {}", refspec_word(&self.branch)),
             (true, Route::NewPullRequest | Route::Push) => format!("{git} push {remote} HEAD:refs/heads/{branch}"),
             (true, _) => "push HEAD to the branch of the pull request".to_owned(),
         }
@@ -229,22 +239,28 @@ impl StepPrinter<'_> {
     fn merge_by_push(&self) -> Vec<String> {
         let git = self.tree.git();
         let remote = shell_quote(&self.tree.remote);
-        let base = shell_quote(self.base.as_deref().unwrap_or(HEAD));
+        let base = refspec_word(self.base.as_deref().unwrap_or(HEAD));
         let UnsyncedDeploys { commands, instructions } = self.unsynced_deploys();
-        let then = if commands.is_empty() { String::new() } else { format!(" Deploy from the merged {base}.") };
+        let then = if commands.is_empty() { String::new() } else { format!(", and deploy from {base}") };
 
-        let merge =
-            [format!("{git} pull --rebase --autostash {remote} {base}"), format!("{git} push {remote} HEAD:{base}")];
-        let script = merge.into_iter().chain(commands).reduce(|first, next| Shell::NATIVE.chain(&first, &next));
+        // If the last push is refused, the pushed branch must still be the one that `adopt` reads.
+        let update = format!("{git} push --force-with-lease {remote} {}", refspec_word(&self.branch));
+        let merge = [
+            Some(format!("{git} pull --rebase --autostash {remote} {base}")),
+            (!self.is_detached).then_some(update),
+            Some(format!("{git} push {remote} HEAD:{base}")),
+        ];
+        let script =
+            merge.into_iter().flatten().chain(commands).reduce(|first, next| Shell::NATIVE.chain(&first, &next));
         let script = script.unwrap_or_default();
 
         let held = self.adopt().map(|adopt| format!("{adopt} -- {}", Shell::NATIVE.script(&script)));
         let others = instructions.into_iter().map(|instruction| format!("while that waits, {instruction}"));
-        let if_protected = format!(
-            "If {base} is protected, open a pull request, and put the command that merges it in place of the pull and \
-             the push.{then}"
-        );
-        [held.unwrap_or(script)].into_iter().chain(others).chain([if_protected]).collect()
+        let if_protected = [
+            format!("If {base} is protected, open a pull request, and let adopt run the"),
+            format!("command that merges it instead{then}."),
+        ];
+        [held.unwrap_or(script)].into_iter().chain(others).chain(if_protected).collect()
     }
 
     fn adopt(&self) -> Option<String> {

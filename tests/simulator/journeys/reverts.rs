@@ -136,6 +136,34 @@ async fn rollback_and_revert_print_one_recipe_for_an_updated_branch() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rollback_leaves_out_a_hotfix_that_its_clone_has_seen_only_in_an_update() {
+    let mut journey = with_pull_request(Meanwhile::Nothing).await;
+    journey.edit("db.yaml", "memory: 128Mi", "memory: 1Gi");
+    journey.quiet_git("commit --all -m Hotfix");
+    let without_pull_request = journey.head();
+    journey.update_branch("--no-edit");
+    journey.merge_branch(Method::FastForward, true);
+    journey.quiet_git("switch resize");
+
+    let rollback = journey.kapr("rollback --from git", 0).await;
+    journey.git("switch --no-track -c undo origin/main");
+    journey.kapr(&offered_revert(&rollback.screen), 0).await;
+    assert!(journey.has_files_of(&without_pull_request));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_branch_with_other_commits_is_not_pushed_to_main() {
+    let mut journey = with_pull_request(Meanwhile::Nothing).await;
+    let merge = journey.merge_branch(Method::Merge, false);
+    journey.start_undo();
+    journey.edit("db.yaml", "team: shop", "team: data");
+    journey.git("commit --all -m Unreviewed");
+
+    journey.kapr(&format!("commit --revert {merge} --yes"), 0).await;
+    assert_snapshot!(journey.transcript());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_range_of_commits_leaves_out_what_an_update_has_brought() {
     let mut journey = with_pull_request(Meanwhile::Hotfix).await;
     let without_pull_request = journey.head();

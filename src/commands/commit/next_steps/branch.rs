@@ -79,7 +79,7 @@ impl CommitBranch {
         } else {
             state.stage
         };
-        let route = if args.revert.is_some() {
+        let route = if args.revert.is_some() && self.has_only_reverts {
             Route::Push
         } else if !state.has_upstream && (self.branch.is_some() || !args.selection.is_git()) {
             Route::NewPullRequest
@@ -119,7 +119,7 @@ impl CommitBranch {
         });
 
         let base = synced.or(self.default_branch.as_deref());
-        let is_undo = base.is_some() && items.iter().all(|item| item.is_revert);
+        let is_undo = self.has_only_reverts && items.iter().all(|item| item.is_revert);
         let route = if is_undo { Route::Push } else { Route::NewPullRequest };
 
         let printer = StepPrinter {

@@ -17,6 +17,7 @@ use crate::core::model::resources::{ContainerResources, format_set_flags};
 use crate::core::model::suggestion::files::Files;
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::review::proposal::Proposal;
 use crate::core::rollout::undo::Undo;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
@@ -24,6 +25,7 @@ use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
+use crate::repository::git_history::LogEntry;
 use crate::workflows::branch::steps::{DeployStep, WorkTree};
 use crate::workflows::recommendations::reusable_files;
 use crate::workflows::validated_values::WorkloadState;
@@ -43,6 +45,8 @@ pub(super) struct CommitBranch {
     pub files: Option<Files>,
     /// It is a review branch that `--from git` can read.
     pub is_readable: bool,
+    /// It is such a branch, and has no commit that would need a review before it is pushed to the deployed one.
+    pub has_only_reverts: bool,
 }
 
 /// A workload whose values were committed.
@@ -121,11 +125,14 @@ impl CommitBranch {
             has_remote: !git.remotes().await.is_empty(),
             files: None,
             is_readable: false,
+            has_only_reverts: false,
 
             tree,
         };
         if let Some(base) = checkout.base_branch(items) {
+            let log = git.log(&format!("refs/remotes/{}/{base}..HEAD", checkout.tree.remote)).await;
             checkout.is_readable = git.shares_history_with(&checkout.tree.remote, base).await;
+            checkout.has_only_reverts = checkout.is_readable && log.is_ok_and(|log| log.iter().all(only_restores));
         }
         checkout
     }
@@ -281,6 +288,11 @@ pub(super) fn other_evictions(selected: &[WorkloadState], items: &[CommitItem], 
         selected.iter().filter(|present| present.standing.restored.is_none() && !listed.contains(&&present.reference));
     let steps = others.filter_map(|present| Some(flags.show(present.undo.as_ref()?.eviction()?))).collect::<Vec<_>>();
     format_steps(&steps)
+}
+
+fn only_restores(commit: &LogEntry) -> bool {
+    let proposals = Proposal::in_message(&commit.id, &commit.message);
+    !proposals.is_empty() && proposals.iter().all(|proposal| proposal.values.is_empty())
 }
 
 /// A new name for a branch with these commits.

@@ -21,6 +21,7 @@ fn checkout(current_dir: &str, branch: Option<&str>) -> CommitBranch {
         },
         files: None,
         is_readable: false,
+        has_only_reverts: false,
         branch: branch.map(str::to_owned),
         default_branch: Some("main".to_owned()),
         branches: vec!["main".to_owned(), "prod".to_owned()],
