@@ -18,7 +18,9 @@ from overview import TIMEOUT_SECONDS, create_workloads, kubectl, measure
 
 NODES = 12
 WORKLOADS = 6
-POOL_LABEL = "karpenter.sh/nodepool"
+POOL_LABEL = "eks.amazonaws.com/nodegroup"
+ZONES = "abc"
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 ROUNDS = 5
 
 
@@ -45,15 +47,23 @@ def apply(*objects: dict[str, Any]) -> None:
 
 
 def node(pool: Pool, index: int) -> dict[str, Any]:
+    """A pool has one node group for each zone, and a taint. The nodes after the pool's own are a control plane."""
     size = {"cpu": "4", "memory": "16Gi", "pods": str(pool.max_pods)}
-    labels = {POOL_LABEL: pool.name, "type": "fleet"}
+    labels = {POOL_LABEL: f"{pool.name}-{ZONES[index % len(ZONES)]}", "pool": pool.name, "type": "fleet"}
+    taints = [{"key": "pool", "value": pool.name, "effect": "NoSchedule"}]
+    if index >= NODES:
+        labels[CONTROL_PLANE] = ""
+        taints.append({"key": CONTROL_PLANE, "effect": "NoSchedule"})
+
     metadata = {"name": f"{pool.name}-{index}", "labels": labels, "annotations": {"kwok.x-k8s.io/node": "fake"}}
-    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": {"allocatable": size, "capacity": size}}
+    status = {"allocatable": size, "capacity": size}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": {"taints": taints}, "status": status}
 
 
 def workload(kind: str, name: str, pool: Pool, requests: dict[str, str]) -> dict[str, Any]:
     container = {"name": "app", "image": "kapr.test/busybox:1", "resources": {"requests": requests}}
-    pod = {"nodeSelector": {POOL_LABEL: pool.name}, "terminationGracePeriodSeconds": 0, "containers": [container]}
+    placement = {"nodeSelector": {"pool": pool.name}, "tolerations": [{"key": "pool", "value": pool.name}]}
+    pod = {**placement, "terminationGracePeriodSeconds": 0, "containers": [container]}
     spec: dict[str, Any] = {"selector": {"matchLabels": {"app": name}}}
     spec["template"] = {"metadata": {"labels": {"app": name, "pool": pool.name}}, "spec": pod}
     if kind == "Deployment":
@@ -63,8 +73,8 @@ def workload(kind: str, name: str, pool: Pool, requests: dict[str, str]) -> dict
 
 def create_pool(pool: Pool, rng: random.Random) -> list[str]:
     """Returns a recommendation for each Deployment, which lowers both requests by 30 to 70%."""
-    apply(*(node(pool, index) for index in range(NODES)))
-    kubectl("wait", "nodes", "-l", f"{POOL_LABEL}={pool.name}", "--for=condition=Ready", "--timeout=120s")
+    apply(*(node(pool, index) for index in range(NODES + 1)))
+    kubectl("wait", "nodes", "-l", f"pool={pool.name}", "--for=condition=Ready", "--timeout=120s")
     apply(workload("DaemonSet", f"{pool.name}-agent", pool, {"cpu": "200m", "memory": "512Mi"}))
     kubectl("wait", f"daemonset/{pool.name}-agent", f"--for=jsonpath={{.status.numberReady}}={NODES}", "--timeout=120s")
 
@@ -120,7 +130,7 @@ def check_bound(seed: int) -> None:
     text = kapr("plan", "-f", "-", "-o", "markdown", stdin=values)
     kapr("rollout", "-f", "-", "--steps=100%", "--pause=0s", "--min-ready=0s", "--persist=adopt", "--yes", stdin=values)
     for pool in POOLS:
-        row = re.search(rf"^\| `{pool.name}` .* \| (?:at most )?(\d+).* \|$", text, re.MULTILINE)
+        row = re.search(rf"^\| `{pool.name}-a, [^`]*` \| {NODES} \|.* \| (?:at most )?(\d+).* \|$", text, re.MULTILINE)
         assert row, text
         emptied = drain(pool)
         print(f"{row[0]} emptied: {emptied}")

@@ -1,6 +1,6 @@
 //! The table of node pools, as text and as Markdown.
 
-use super::pull_request::{Section, code, prose};
+use super::pull_request::{Section, code};
 use super::term::page::Page;
 use super::term::table::{Column, Spare, Table};
 use super::term::text::plural;
@@ -22,41 +22,13 @@ const COLUMNS: &[Column] = &[
     Column::new("COULD GO"),
 ];
 
-const CAVEAT: &str = "The nodes in parentheses could go without the change. Both are upper bounds, which do not \
-                      consider pending pods, affinity, volumes, disruption budgets, or the \
+const CAVEAT: &str = "The nodes in parentheses could go without the change. Both are upper bounds while the pods stay in \
+                      their pool. They do not consider pending pods, affinity, volumes, disruption budgets, or the \
                       node autoscaler's thresholds and minimum.";
 
 impl Pools {
     fn known(&self) -> &[Pool] {
         if let Self::Read(pools) = self { pools } else { &[] }
-    }
-
-    /// What belongs beside a saving: that it removes no node, and what keeps them. `None` if that is not certain.
-    pub(crate) fn lack_of_saving(&self) -> Option<String> {
-        let bounds = self.known().iter().map(|pool| pool.bound.as_ref()).collect::<Option<Vec<_>>>()?;
-        let frees_requests = self.known().iter().any(frees_requests);
-        if !frees_requests || bounds.iter().any(|bound| bound.could_go > bound.could_go_today) {
-            return None;
-        }
-
-        // Two equal upper bounds do not prove that the same number of nodes can go.
-        let is_certain = self
-            .known()
-            .iter()
-            .zip(&bounds)
-            .all(|(pool, bound)| bound.could_go == 0 || pool.nodes - bound.could_go == 1);
-        let verdict = if is_certain { "these values free no node" } else { "these values may free no node" };
-        let (largest, bound) = self.known().iter().zip(bounds).max_by_key(|(pool, _)| pool.nodes)?;
-        let of_pool = if largest.name.is_empty() { "them".to_owned() } else { format!("those of {}", largest.name) };
-        let keeper = match bound.limited_by {
-            _ if largest.nodes - bound.could_go == 1 => {
-                return Some(format!("{verdict}: the pods already fit on one"));
-            }
-            Dimension::Cpu => "CPU requests keep",
-            Dimension::Memory => "memory requests keep",
-            Dimension::Pods => "the number of pods keeps",
-        };
-        Some(format!("{verdict}: {keeper} {of_pool}, above all for {}", bound.largest.join(", ")))
     }
 
     pub(crate) fn add_to(&self, page: &mut Page) {
@@ -96,11 +68,6 @@ impl Pools {
         section.with_afterword(&sentences.collect::<Vec<_>>().join(" "))
     }
 
-    /// A paragraph for the total of a pull request, or nothing.
-    pub(crate) fn headline(&self) -> String {
-        self.lack_of_saving().map(|text| format!("\n**Nodes:** {}.\n", prose(&text))).unwrap_or_default()
-    }
-
     /// Whether it is known that no pool's requests change.
     pub(crate) fn are_unchanged(&self) -> bool {
         matches!(self, Self::Read(pools) if pools.iter().all(|pool| pool.before == pool.after))
@@ -111,17 +78,13 @@ impl Pools {
     }
 }
 
-const fn frees_requests(pool: &Pool) -> bool {
-    pool.after.millicores < pool.before.millicores || pool.after.bytes < pool.before.bytes
-}
-
 fn cells(pool: &Pool) -> [String; 6] {
     let limit = pool.bound.as_ref().map_or("-", |bound| match bound.limited_by {
         Dimension::Cpu => "CPU",
         Dimension::Memory => "memory",
         Dimension::Pods => "pods",
     });
-    let could_go = pool.bound.as_ref().map_or_else(|| "unknown: mixed sizes".to_owned(), could_go);
+    let could_go = pool.bound.as_ref().map_or_else(|| "-".to_owned(), could_go);
     let [cpu, memory] = [Dimension::Cpu, Dimension::Memory].map(|dimension| shares(pool, dimension));
     [pool.name.clone(), pool.nodes.to_string(), cpu, memory, limit.to_owned(), could_go]
 }
@@ -166,19 +129,10 @@ mod tests {
 
     #[test]
     fn the_table_fits_80_columns() {
-        let mixed = Pool { bound: None, ..pool("", 79, [0; 3]) };
-        let pools = vec![pool("general", 31, [5, 2, 0]), pool("eks-runners-20270104000000001", 120, [0, 0, 3]), mixed];
+        let spot = Pool { bound: None, ..pool("spot", 79, [0; 3]) };
+        let pools = vec![pool("general", 31, [5, 2, 0]), pool("eks-runners-20270104000000001", 120, [0, 0, 3]), spot];
         let mut page = Page::new(80);
         Pools::Read(pools).add_to(&mut page);
         assert_snapshot!(page.into_text());
-    }
-
-    #[test]
-    fn a_saving_without_a_node_names_what_keeps_them() {
-        let text = |counts| Pools::Read(vec![pool("general", 31, counts)]).lack_of_saving();
-        let reason = "free no node: memory requests keep those of general, above all for shop/search, shop/cart";
-        assert_eq!(text([0, 0, 0]), Some(format!("these values {reason}")));
-        assert_eq!(text([2, 2, 0]), Some(format!("these values may {reason}")));
-        assert_eq!(text([3, 2, 0]), None);
     }
 }

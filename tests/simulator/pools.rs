@@ -23,7 +23,7 @@ impl Cluster {
         let names = ["node-1", "node-2", "node-3", "node-4"];
         let sandbox = monitored_nodes(names.map(|name| NodeConfig::new(name, "4", "8Gi")).into()).await;
         for name in names {
-            let labels = json!({"metadata": {"labels": {"karpenter.sh/nodepool": "general"}}}).to_string();
+            let labels = json!({"metadata": {"labels": {"eks.amazonaws.com/nodegroup": "general"}}}).to_string();
             let path = format!("/api/v1/nodes/{name}");
             sandbox.request("PATCH", &path, "application/merge-patch+json", labels.into()).await.unwrap();
         }
@@ -74,7 +74,7 @@ async fn json_has_the_bound(#[case] memory_request: &str, #[case] limited_by: &s
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_price_says_that_no_node_can_go() {
+async fn a_price_comes_with_the_nodes_that_could_go() {
     let output = Cluster::start("2500Mi").await.run("recommend --cpu-price 20").await;
     assert_snapshot!(output.stdout);
 }

@@ -153,7 +153,6 @@ impl Text {
         let of_jobs = changed_requests(&job_change).join(", ");
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
         let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
-        let headline = headline + &pools.map(Pools::headline).unwrap_or_default();
         let nodes = pools
             .filter(|pools| !pools.are_unchanged())
             .map_or(Section::list("Nodes"), |pools| pools.section(Some(ONLY_RESIZES)));

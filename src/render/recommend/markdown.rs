@@ -3,7 +3,6 @@
 use super::{KEYS, RecommendView, balance, findings, flags, marker, rules, sidecars, totals};
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::pools::Pools;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView, not_read: Option<String>) -> String {
@@ -71,6 +70,5 @@ fn add_values(workload: &WorkloadRecommendation, name: &str, context: &Connectio
 
 fn headline(view: &RecommendView) -> String {
     let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
-    let total = total(changed, &view.totals.change, view.prices.as_ref());
-    total + &view.pools.as_ref().map(Pools::headline).unwrap_or_default()
+    total(changed, &view.totals.change, view.prices.as_ref())
 }

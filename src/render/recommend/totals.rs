@@ -6,10 +6,9 @@ use crate::core::model::resources::new_pods::NewPods;
 use crate::core::recommend::WorkloadRecommendation;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::render::fleet::requests_delta_text;
-use crate::render::pools::Pools;
 use crate::render::report::cost_change;
 use crate::render::term::page::Page;
-use crate::render::term::text::{plural, sanitize};
+use crate::render::term::text::plural;
 
 pub(super) const RESOURCES: [(ResourceKey, &str); 2] =
     [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")];
@@ -32,7 +31,6 @@ pub(super) fn add(view: &RecommendView, page: &mut Page) {
         }
     }
     lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost of requests each month: {cost}")));
-    lines.extend(view.pools.as_ref().and_then(Pools::lack_of_saving).map(|line| sanitize(&line).into_owned()));
     lines.extend(without_canary(view));
     lines.extend(manual(view));
     page.fields("total", &lines);

@@ -7,6 +7,7 @@
 //! No scheduler can use fewer nodes, as long as the pods stay in their pool. It may need more, because a pod cannot be
 //! split, and because of affinities, volumes and budgets.
 
+mod groups;
 mod load;
 
 use std::cmp::Reverse;
@@ -22,9 +23,6 @@ use crate::core::model::resources::{Amounts, ContainerResources};
 use crate::core::preflight::plan::Plan;
 use crate::core::rollout::fleet::RequestsDelta;
 
-/// The allocatable memory of equal machines differs a little.
-const SIZE_TOLERANCE_PERCENT: u64 = 2;
-
 const NAMED_WORKLOADS: usize = 3;
 
 /// The nodes of a cluster, and the pods that hold room on them.
@@ -34,12 +32,17 @@ pub(crate) struct Placements {
     pub pods: Vec<PlacedPod>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PoolNode {
     pub name: Arc<str>,
     /// Empty if the node has no label for a pool or an instance type.
     pub pool: String,
     pub allocatable: Load,
+    /// Those that keep pods away for good, as `KEY=VALUE`.
+    pub taints: BTreeSet<String>,
+    pub is_control_plane: bool,
+    /// Its provider chooses each node's size for its pods, so the number of nodes says nothing about the bill.
+    pub is_sized_on_demand: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -65,7 +68,7 @@ pub(crate) struct Pool {
     pub allocatable: Load,
     pub before: Load,
     pub after: Load,
-    /// `None` if the nodes differ in size.
+    /// `None` if the nodes are sized on demand.
     pub bound: Option<NodeBound>,
 }
 
@@ -121,26 +124,36 @@ fn requests_with(pod: &PodView, values: &ContainerResources) -> Amounts {
 impl Placements {
     /// The pools that run a selected pod, by name.
     pub(crate) fn pools(&self, changes: &PodChanges) -> Vec<Pool> {
-        let mut by_name = BTreeMap::<&str, Members<'_>>::new();
-        for node in &self.nodes {
-            by_name.entry(&node.pool).or_default().nodes.push(node);
-        }
+        let selected = self.nodes_of_selected(changes);
+        let nodes = self.nodes.iter().filter(|node| !node.is_control_plane || selected.contains(&node.name));
+        let mut groups = groups::of(nodes);
+        groups.retain(|group| group.iter().any(|node| selected.contains(&node.name)));
 
-        let pool_of = self.nodes.iter().map(|node| (&node.name, node.pool.as_str())).collect::<BTreeMap<_, _>>();
+        let names = groups::names(&groups);
+        let mut members = groups.into_iter().map(|nodes| Members { nodes, pods: Vec::new() }).collect::<Vec<_>>();
+        let mut index_of = BTreeMap::new();
+        for (index, one) in members.iter().enumerate() {
+            index_of.extend(one.nodes.iter().map(|node| (&node.name, index)));
+        }
         for pod in &self.pods {
-            if let Some(members) = pool_of.get(&pod.node).and_then(|pool| by_name.get_mut(pool)) {
-                members.pods.push(pod);
+            if let Some(index) = index_of.get(&pod.node) {
+                members[*index].pods.push(pod);
             }
         }
 
-        by_name.retain(|_, members| members.pods.iter().any(|pod| changes.0.contains_key(&pod.uid)));
-        by_name.into_iter().map(|(name, members)| members.into_pool(name, changes)).collect()
+        let mut pools =
+            members.into_iter().zip(names).map(|(one, name)| one.into_pool(name, changes)).collect::<Vec<_>>();
+        pools.sort_by(|one, other| one.name.cmp(&other.name));
+        pools
+    }
+
+    fn nodes_of_selected(&self, changes: &PodChanges) -> BTreeSet<&Arc<str>> {
+        self.pods.iter().filter(|pod| changes.0.contains_key(&pod.uid)).map(|pod| &pod.node).collect()
     }
 
     /// The sums over the nodes that run a selected pod.
     pub(crate) fn fill(&self, changes: &PodChanges) -> Option<NodeFill> {
-        let selected = self.pods.iter().filter(|pod| changes.0.contains_key(&pod.uid));
-        let names = selected.map(|pod| &pod.node).collect::<BTreeSet<_>>();
+        let names = self.nodes_of_selected(changes);
         let nodes = self.nodes.iter().filter(|node| names.contains(&node.name));
         let Load { millicores, bytes, .. } = nodes.clone().map(|node| node.allocatable).sum();
         let pods = self.pods.iter().filter(|pod| names.contains(&pod.node));
@@ -155,7 +168,6 @@ impl Placements {
 }
 
 /// Those of one pool.
-#[derive(Default)]
 struct Members<'a> {
     nodes: Vec<&'a PoolNode>,
     pods: Vec<&'a PlacedPod>,
@@ -171,24 +183,16 @@ struct Need {
 }
 
 impl Members<'_> {
-    fn into_pool(self, name: &str, changes: &PodChanges) -> Pool {
+    fn into_pool(self, name: String, changes: &PodChanges) -> Pool {
+        let is_counted = !self.nodes.iter().any(|node| node.is_sized_on_demand);
         Pool {
-            name: name.to_owned(),
+            name,
             nodes: self.nodes.len() as u64,
             allocatable: self.nodes.iter().map(|node| node.allocatable).sum(),
             before: self.pods.iter().map(|pod| Load::of(pod.requests, 1)).sum(),
             after: self.pods.iter().map(|pod| changes.load_of(pod)).sum(),
-            bound: self.have_one_size().then(|| self.bound(changes)),
+            bound: is_counted.then(|| self.bound(changes)),
         }
-    }
-
-    fn have_one_size(&self) -> bool {
-        Dimension::ALL.into_iter().all(|dimension| {
-            let sizes = self.nodes.iter().map(|node| node.allocatable.get(dimension));
-            let smallest = sizes.clone().min().unwrap_or_default();
-            let largest = sizes.max().unwrap_or_default();
-            largest - smallest <= largest.saturating_mul(SIZE_TOLERANCE_PERCENT) / 100
-        })
     }
 
     fn bound(&self, changes: &PodChanges) -> NodeBound {

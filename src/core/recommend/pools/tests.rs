@@ -13,7 +13,12 @@ const NODE: Load = Load { millicores: 4000, bytes: 16 * GIB, pods: 10 };
 fn general(pods_per_node: usize, requests: &str) -> Placements {
     let mut placements = Placements::default();
     for node in ["a", "b", "c", "d"] {
-        placements.nodes.push(PoolNode { name: node.into(), pool: "general".into(), allocatable: NODE });
+        placements.nodes.push(PoolNode {
+            name: node.into(),
+            pool: "general".into(),
+            allocatable: NODE,
+            ..PoolNode::default()
+        });
         placements.pods.push(PlacedPod { goes_with_node: true, ..pod("agent", node, 0, "requests.cpu=1") });
         placements.pods.extend((0..pods_per_node).map(|index| pod("web", node, index, requests)));
     }
@@ -56,20 +61,47 @@ fn the_scarcest_resource_decides(
     assert_eq!((bound.limited_by, [bound.could_go, bound.could_go_today, bound.lacking]), (limited_by, want));
 }
 
+/// Each pool as `NAME: NODES`, with a question mark if it has no bound.
 #[rstest]
-#[case::nearly_equal(16 * GIB - (50 << 20), true)]
-#[case::mixed(32 * GIB, false)]
-fn only_nodes_of_one_size_get_a_bound(#[case] bytes: u64, #[case] has_bound: bool) {
+#[case::nearly_equal(|node: &mut PoolNode| node.allocatable.bytes -= 50 << 20, "general: 4")]
+#[case::another_zone(|node: &mut PoolNode| node.pool = "general-b".into(), "general, general-b: 4")]
+#[case::without_a_label(|node: &mut PoolNode| node.pool.clear(), "general, <none>: 4")]
+#[case::larger(|node: &mut PoolNode| node.allocatable.bytes *= 2, "general (4 CPU, 16Gi): 3; general (4 CPU, 32Gi): 1")]
+#[case::tainted(
+    |node: &mut PoolNode| node.taints = ["gpu=true".into()].into(),
+    "general (4 CPU, 16Gi): 3; general (4 CPU, 16Gi, gpu=true): 1"
+)]
+#[case::control_plane_with_a_selected_pod(|node: &mut PoolNode| node.is_control_plane = true, "general: 4")]
+#[case::sized_on_demand(
+    |node: &mut PoolNode| (node.pool, node.is_sized_on_demand) = ("spot".into(), true),
+    "general: 3; spot: 1?"
+)]
+fn size_and_taints_make_a_pool(#[case] change_one_node: fn(&mut PoolNode), #[case] want: &str) {
     let mut placements = general(1, "requests.cpu=1");
-    placements.nodes[0].allocatable.bytes = bytes;
-    let pool = placements.pools(&changing(&placements, "web", -500)).remove(0);
-    assert_eq!((pool.bound.is_some(), pool.before.millicores, pool.after.millicores), (has_bound, 8000, 6000));
+    change_one_node(&mut placements.nodes[0]);
+
+    let pools = placements.pools(&changing(&placements, "web", -500));
+    let rows = pools
+        .iter()
+        .map(|pool| format!("{}: {}{}", pool.name, pool.nodes, if pool.bound.is_some() { "" } else { "?" }));
+    assert_eq!(rows.collect::<Vec<_>>().join("; "), want);
+}
+
+#[test]
+fn an_idle_control_plane_is_no_room() {
+    let mut placements = general(3, "requests.cpu=1");
+    let control_plane = PoolNode { name: "e".into(), is_control_plane: true, ..placements.nodes[0].clone() };
+    placements.nodes.push(control_plane);
+
+    let pool = placements.pools(&changing(&placements, "web", 0)).remove(0);
+    assert_eq!((pool.nodes, pool.bound.unwrap().could_go), (4, 0));
 }
 
 #[test]
 fn a_pool_without_a_selected_pod_is_left_out() {
     let mut placements = general(1, "requests.cpu=1");
-    placements.nodes.push(PoolNode { name: "e".into(), pool: "runners".into(), allocatable: NODE });
+    let allocatable = Load { pods: 110, ..NODE };
+    placements.nodes.push(PoolNode { name: "e".into(), pool: "runners".into(), allocatable, ..PoolNode::default() });
     placements.pods.push(pod("runner", "e", 0, "requests.cpu=1"));
 
     let pools = placements.pools(&changing(&placements, "runner", 0));
@@ -83,7 +115,7 @@ fn any_decrease() -> impl Strategy<Value = (Placements, PodChanges)> {
         let mut placements = Placements::default();
         let mut changes = PodChanges::default();
         for name in (0..nodes).map(|node| node.to_string().into()) {
-            placements.nodes.push(PoolNode { name, pool: String::new(), allocatable: NODE });
+            placements.nodes.push(PoolNode { name, pool: String::new(), allocatable: NODE, ..PoolNode::default() });
         }
         for (index, (node, millicores, mebibytes, goes_with_node, percent)) in pods.into_iter().enumerate() {
             let requests = format!("requests.cpu={millicores}m,requests.memory={mebibytes}Mi");
