@@ -151,6 +151,7 @@ fn if_saturated(hpa: &HorizontalPodAutoscaler) -> Option<(WorkloadRef, Saturated
         name: hpa.metadata.name.clone()?,
         scaled_object: owners.find(|owner| owner.kind == "ScaledObject").map(|owner| owner.name.clone()),
         max_replicas,
+        is_far_above_request_target: percent_of_target >= 150 && highest.as_ref().is_some_and(|one| one.is_utilization),
         metric: highest.map(|reading| reading.text),
         wanted_replicas: max_replicas.saturating_mul(percent_of_target).div_ceil(100).max(max_replicas + 1),
     };
@@ -161,6 +162,7 @@ fn if_saturated(hpa: &HorizontalPodAutoscaler) -> Option<(WorkloadRef, Saturated
 struct Reading {
     text: String,
     percent_of_target: u64,
+    is_utilization: bool,
 }
 
 impl Reading {
@@ -174,10 +176,12 @@ impl Reading {
         let [current, target] = [&status[source]["current"][field], &spec[source]["target"][field]]
             .map(|amount| amount.as_str().map_or_else(|| amount.to_string(), str::to_owned));
         let [used, wanted] = [&current, &target].map(|text| Millicores::parse(text).ok().map(Millicores::get));
-        let unit = if field == "averageUtilization" { "%" } else { "" };
+        let is_utilization = field == "averageUtilization";
+        let unit = if is_utilization { "%" } else { "" };
         Some(Self {
             text: format!("{name} is at {current}{unit}, and its target is {target}{unit}"),
             percent_of_target: used?.saturating_mul(100).checked_div(wanted?)?,
+            is_utilization,
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::raises_memory_limit;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::preflight::safety::SafetyChecks;
-use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::evidence::last_kill::LastKill;
 use crate::core::record::journal::{Pace, Record, Rescue, Run, UnwellPods};
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::{lowered, raised};
@@ -46,9 +46,8 @@ impl Rescue {
             let container = pod.containers.get(name.as_str());
             let has_old_limit = container.is_some_and(|view| raises_memory_limit(&view.desired, &target[name]));
             has_old_limit
-                && LastKill::of(&runs, pod, name, now)
-                    .and_then(LastKill::at_current_limit)
-                    .is_some_and(|at| elapsed(at, now) <= RECENT)
+                && LastKill::of(&runs, pod, name, None, now)
+                    .is_some_and(|kill| !kill.is_cured() && elapsed(kill.at, now) <= RECENT)
         };
         // The kill of a pod that has the higher CPU limit already may be the result of that limit.
         let cpu_limits = raises.settings().filter(|raise| raise.slot.key == ResourceKey::LimitsCpu);

@@ -26,7 +26,7 @@ use crate::core::preflight::hazards::highest_killed_limit;
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
-use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::evidence::last_kill::LastKill;
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::standing::{Standing, is_on_pod};
 use crate::core::rollout::fleet::RequestsDelta;
@@ -138,11 +138,8 @@ impl Candidate {
             if oom_kill.is_some_and(|termination| termination.finished_at >= Some(usage.period.start())) {
                 kills += 1;
                 summary.oom_kills = summary.oom_kills.max(Some(kills));
-                // If the pod was resized, its current limit may not be the one at which it was killed.
-                let limit = view.desired.get(ResourceKey::LimitsMemory).filter(|_| pod.resized_by.is_none());
-                let kill = LastKill::of(runs, pod, name, usage.period.start())
-                    .map(|kill| kill.given_template(pod, name, self.resizable()));
-                summary.oom_limit = summary.oom_limit.max(kill.and_then(|kill| kill.earlier_limit).or(limit));
+                let kill = LastKill::of(runs, pod, name, self.resizable(), usage.period.start());
+                summary.oom_limit = summary.oom_limit.max(kill.and_then(|kill| kill.highest_limit()));
             }
         }
         summary

@@ -86,6 +86,8 @@ pub struct Constraints<'a> {
 #[cfg(test)]
 mod balance_tests;
 #[cfg(test)]
+mod kill_tests;
+#[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod proportion_tests;

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::candidate::Controller;
 use super::proposal::MIB;
 use super::*;
-use crate::core::analysis::usage::{LastWeek, Period, Recurrence, UsageSummary, WorkloadUsage};
-use crate::core::model::pod::{ContainerTermination, PodUid, PodView};
+use crate::core::analysis::usage::{LastWeek, Recurrence, UsageSummary};
+use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::operator_owner::OperatorOwner;
@@ -27,7 +27,7 @@ use crate::core::testing::{self, parse_resources};
 
 pub(super) const SPAN: Duration = Duration::from_hours(14 * 24);
 const GUARANTEED: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi";
-const BURSTABLE: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi";
+pub(super) const BURSTABLE: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi";
 
 #[derive(Clone, Debug)]
 pub(super) struct Fixture {
@@ -107,7 +107,15 @@ impl Fixture {
     /// What preflight reports for container `app` with this new limit.
     fn heap_checks(&self, after: u64) -> Vec<HeapCheck> {
         let before = self.candidate.current()["app"].get(ResourceKey::LimitsMemory);
-        let check = |heap| HeapCheck { container: "app".into(), pods: 2, before, after, restarts: false, heap };
+        let check = |heap| HeapCheck {
+            container: "app".into(),
+            pods: 2,
+            before,
+            after,
+            restarts: false,
+            was_killed: false,
+            heap,
+        };
         self.heap.map(MaxHeap::Bytes).map(jvm_heap).map(check).into_iter().collect()
     }
 
@@ -471,24 +479,4 @@ fn a_denied_revision_is_withdrawn() {
     let verified = fixture.draft().verified(&fixture.candidate, &fixture.preflight(&spec), &spec);
     assert!(matches!(verified.skipped, Some(SkipReason::Preflight(PreflightError::Denied { .. }))));
     assert!(verified.recommendation().is_none());
-}
-
-#[rstest]
-#[case::in_the_period(1, None, Some(1), Some(2048 * MIB))]
-#[case::resized_since(1, Some("kubectl-kapr"), Some(1), None)]
-#[case::before_the_period(15, None, None, None)]
-fn pod_status_shows_oom_kills(
-    #[case] days_ago: u64,
-    #[case] resized_by: Option<&str>,
-    #[case] want_kills: Option<u64>,
-    #[case] want_limit: Option<u64>,
-) {
-    let (mut candidate, now) = (Fixture::new(&[("app", BURSTABLE)], usage()).candidate, jiff::Timestamp::UNIX_EPOCH);
-    let finished_at = Some(now - Duration::from_hours(days_ago * 24));
-    let termination =
-        ContainerTermination { reason: "OOMKilled".into(), exit_code: 137, started_at: None, finished_at };
-    candidate.pods[0].containers.get_mut("app").unwrap().previous_termination = Some(termination);
-    candidate.pods[0].resized_by = resized_by.map(Into::into);
-    let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)), &[]);
-    assert_eq!((summary.oom_kills, summary.oom_limit), (want_kills, want_limit));
 }

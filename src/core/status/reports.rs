@@ -61,6 +61,8 @@ pub(crate) struct SaturatedHpa {
     pub metric: Option<String>,
     /// The pods at which that metric would meet its target, if its load spreads over them.
     pub wanted_replicas: u64,
+    /// That metric is a share of the pods' requests, and at least one and a half times its target.
+    pub is_far_above_request_target: bool,
 }
 
 impl Warnings {

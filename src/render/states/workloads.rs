@@ -15,7 +15,8 @@ pub(super) const FINDINGS: Section = Section {
     rows: rows!(TroubleKind {
         OomKilled => [
             "`OOMKilled`",
-            "A container was OOM-killed in the last 24 hours, at the limit that it still has.",
+            "A container was OOM-killed in the last 24 hours, and is not known to have a higher limit now. `limit` is \
+             that of the time of the kill, and `limitUnknown` is set if kapr cannot tell it.",
         ],
         Unschedulable => ["`Unschedulable`", "The scheduler has found no node for a pod. `reason` has its message."],
         CpuAtLimit => ["`CPU limit`", "A container uses at least 90% of its CPU limit."],

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
-use crate::core::model::suggestion::hint;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::preflight::throttle_raise::REMOVAL_ADVICE;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::status::Status;
@@ -37,6 +37,10 @@ pub(super) fn add(status: &Status, page: &mut Page) {
     for command in remedy.commands() {
         page.hint(hint!["  ", command.clone()]);
     }
+    if let Remedy::RaiseMaxReplicas { recommend: Some(recommend), .. } = remedy {
+        page.line("Or its request may be too low. To size it by its usage:");
+        page.hint(hint!["  ", Suggestion::clone(recommend)]);
+    }
     if remedy.raise().is_some_and(|raise| raise.is_repeated) {
         page.diagnostic(&Diagnostic::note(format!("{REMOVAL_ADVICE}.")));
     }
@@ -52,10 +56,13 @@ fn describe(Trouble { kind, pods, cause, cut, .. }: &Trouble) -> String {
     let count = text::plural(pods.len(), "pod");
     let cause = cause_text(cause);
     let finding = match kind {
-        TroubleKind::OomKilled { container, limit: Some(limit) } => {
+        TroubleKind::OomKilled { container, is_limit_unknown: true, .. } => {
+            format!("container {container} was OOM-killed before its last resize in {count}")
+        }
+        TroubleKind::OomKilled { container, limit: Some(limit), .. } => {
             format!("container {container} was OOM-killed at its limit of {} in {count}", memory(*limit))
         }
-        TroubleKind::OomKilled { container, limit: None } => {
+        TroubleKind::OomKilled { container, limit: None, .. } => {
             format!("container {container} was OOM-killed without a limit of its own in {count}")
         }
         TroubleKind::NotRunning { container, reason } => {
@@ -120,7 +127,8 @@ fn remedy_heading(status: &Status, remedy: &Remedy) -> String {
             "To make room for the pods, raise the quota, and make the controller try again".to_owned()
         }
         Remedy::Retry(_) => "The quota has room now. To make the controller try again".to_owned(),
-        Remedy::RaiseMaxReplicas(_) => {
+        Remedy::FindWaste(_) => "Add a node. Or, to find requests that are far above their usage".to_owned(),
+        Remedy::RaiseMaxReplicas { .. } => {
             "If more pods can share that load, raise the maximum, also in its manifest".to_owned()
         }
         Remedy::AddRequest(change) => format!("To add the request, {change}"),

@@ -5,9 +5,8 @@ use jiff::Timestamp;
 use super::{Evidence, Facts};
 
 use crate::core::model::pod::PodView;
-use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::resources::{Setting, Slot};
-use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::evidence::last_kill::LastKill;
 
 struct Kill<'a> {
     pod: &'a PodView,
@@ -47,18 +46,8 @@ fn kill_against<'a>(new_limit: &Setting, pod: &'a PodView, facts: &Facts<'_>) ->
     (is_new || !is_rechecked).then_some(Kill { pod, limit, is_new })
 }
 
-/// `None` without a kill, or without a limit.
+/// `None` without a kill, or without a known limit.
 fn limit_at_kill(slot: &Slot, pod: &PodView, facts: &Facts<'_>) -> Option<u64> {
-    let kill = LastKill::of(facts.runs, pod, &slot.container, facts.now)?.given_template(
-        pod,
-        &slot.container,
-        Some(facts.workload),
-    );
-    let current = applied_resources(pod.containers.get(&slot.container)?).without_zero_limits().get(slot.key);
-
-    let is_resized_since = pod.resized_at >= Some(kill.at);
-    let mut later_runs = facts.runs.iter().filter(|run| is_resized_since && run.at >= kill.at);
-    let first_change = later_runs.find(|run| run.started.target.amount(slot).is_some());
-    let before_change = first_change.and_then(|run| run.values_before().filter_map(|before| before.amount(slot)).max());
-    kill.earlier_limit.or(before_change).or(current)
+    let kill = LastKill::of(facts.runs, pod, &slot.container, Some(facts.workload), facts.now)?;
+    kill.highest_limit()
 }

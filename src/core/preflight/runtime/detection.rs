@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::commands::commands;
@@ -16,11 +17,12 @@ use super::heap_check::HeapCheck;
 use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
 use super::{Heap, MaxHeap, Origin};
-use crate::core::model::pod::{ContainerState, PodUid, PodView};
+use crate::core::model::pod::{ContainerState, ContainerTermination, PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::plan::Plan;
+use crate::core::record::evidence::last_kill::LastKill;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::standing::lowered;
 
@@ -62,9 +64,12 @@ fn group(changing: Vec<(&PodView, Arc<ContainerResources>)>) -> Vec<PodGroup<'_>
     let mut groups = BTreeMap::new();
     for (pod, changes) in changing {
         let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
+        let exits =
+            pod.containers.values().map(|view| view.last_termination().is_some_and(ContainerTermination::is_oom_kill));
+        let killed = exits.collect::<Vec<_>>();
         let before = pod.desired_of(changes.keys());
         // The generation separates resized pods, whose containers may have started with another limit.
-        let key = (Arc::clone(&changes), before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
+        let key = (Arc::clone(&changes), before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted, killed);
         groups.entry(key).or_insert(PodGroup { pod, pods: 0, changes }).pods += 1;
     }
     groups.into_values().collect()
@@ -103,8 +108,17 @@ pub(crate) fn detect_heaps(
             if restarts { Some(new_limit) } else { limit_at_start(group.pod, manifest, container, workload, runs) };
         let heaps = container_heaps(container, maps, start_limit);
         let (before, after) = (limit_of(container), new_limit);
-        let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };
-        checks.extend(heaps.into_iter().map(check));
+        let kill = LastKill::of(runs, group.pod, name, Some(workload), Timestamp::MAX);
+        let was_killed = kill.is_some_and(|kill| !kill.is_cured());
+        checks.extend(heaps.into_iter().map(|heap| HeapCheck {
+            container: name.to_owned(),
+            pods: group.pods,
+            before,
+            after,
+            restarts,
+            was_killed,
+            heap,
+        }));
     }
     checks
 }
@@ -123,6 +137,7 @@ pub(crate) fn heaps_at_next_start(template: &Value, maps: &ConfigMaps, limits: &
             before: None,
             after,
             restarts: true,
+            was_killed: false,
             heap,
         }));
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::node_default::NODE_DEFAULT;
-use super::{Heap, MaxHeap, UnknownSource};
+use super::{Heap, MaxHeap, Runtime, UnknownSource};
 use crate::core::analysis::caveat::{Gap, GapReason, GapSubject, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 
@@ -27,6 +27,9 @@ pub struct HeapCheck {
     pub after: u64,
     /// The resize restarts the container.
     pub restarts: bool,
+    /// It was OOM-killed at the present limit, so it needs more than its heap shows.
+    #[serde(skip)]
+    pub was_killed: bool,
     #[serde(flatten)]
     pub heap: Heap,
 }
@@ -118,11 +121,15 @@ impl HeapCheck {
     }
 
     /// What the new limit does, or fails to do, to a heap of a known size.
-    fn effect_warnings(&self) -> Vec<String> {
+    fn effect_warnings(&self, checks: &[Self]) -> Vec<String> {
         let Some(max_heap) = self.heap.max.bytes().filter(|_| self.verdict() != HeapVerdict::Unknown) else {
             return Vec::new();
         };
-        [self.unused_limit_warning(max_heap), self.shrink_warning()].into_iter().flatten().collect()
+        let was_killed = checks.iter().any(|other| other.was_killed && other.container == self.container);
+        [self.unused_limit_warning(max_heap).filter(|_| !was_killed), self.shrink_warning()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn headroom_warning(&self, max_heap: u64) -> Option<String> {
@@ -145,7 +152,8 @@ impl HeapCheck {
         let is_raised_above_heap = self.before.is_some_and(|before| (max_heap..self.after).contains(&before));
         // A restarted runtime computes its percentage from the new limit.
         let heap_stays = is_raised_above_heap && !(self.restarts && self.heap.changes_with_limit());
-        let runtime = self.heap.runtime.filter(|_| heap_stays)?;
+        // The queries and the page cache of PostgreSQL use whatever its buffer pool leaves.
+        let runtime = self.heap.runtime.filter(|runtime| heap_stays && *runtime != Runtime::Postgres)?;
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
         let until = if self.heap.changes_with_limit() { " until its next start" } else { "" };
         let edit =
@@ -207,7 +215,7 @@ pub(crate) fn heap_side_effects(checks: &[HeapCheck]) -> Vec<String> {
 fn distinct_warnings(checks: &[HeapCheck], shows_fit: fn(&HeapCheck) -> bool) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     for check in checks.iter().filter(|check| !check.is_refused(checks)) {
-        let texts = check.fit_warning().filter(|_| shows_fit(check)).into_iter().chain(check.effect_warnings());
+        let texts = check.fit_warning().filter(|_| shows_fit(check)).into_iter().chain(check.effect_warnings(checks));
         warnings.extend(texts.map(|text| format!("container {}: {text}", check.container)));
     }
     warnings.into_iter().collect()

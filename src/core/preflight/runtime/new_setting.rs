@@ -27,7 +27,9 @@ impl Heap {
         }
         let edit = format!("{} in {}", self.with_size(mebibytes)?, self.place());
         let starts_larger = self.initial.is_some_and(|initial| initial > mebibytes * MIB);
-        Some(if starts_larger { format!("{edit}, and -Xms{mebibytes}m") } else { edit })
+        // A clustered Elasticsearch node does not start if the two differ.
+        let starts_at_maximum = self.initial.is_some() && self.initial == self.max.bytes();
+        Some(if starts_larger || starts_at_maximum { format!("{edit}, and -Xms{mebibytes}m") } else { edit })
     }
 
     fn with_size(&self, mebibytes: u64) -> Option<String> {
@@ -68,7 +70,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::core::preflight::runtime::{ConfigMaps, configured_heaps};
+    use crate::core::preflight::runtime::{ConfigMaps, configured_heaps, heap_warnings};
 
     fn variable(name: &str, value: &str) -> Value {
         json!({"env": [{"name": name, "value": value}]})
@@ -80,7 +82,15 @@ mod tests {
         let data = [("JAVA_TOOL_OPTIONS".to_owned(), "-Xmx384m".to_owned())].into();
         let maps = ConfigMaps::from([("jvm".to_owned(), Some(data))]);
         let (container, heap) = configured_heaps(&json!({"spec": {"containers": [container]}}), &maps).remove(0);
-        HeapCheck { container, pods: 1, before: Some(512 * MIB), after: new_limit * MIB, restarts: false, heap }
+        HeapCheck {
+            container,
+            pods: 1,
+            before: Some(512 * MIB),
+            after: new_limit * MIB,
+            restarts: false,
+            was_killed: false,
+            heap,
+        }
     }
 
     #[rstest]
@@ -98,9 +108,24 @@ mod tests {
     #[case(variable("MEMCACHED_CACHE_SIZE", "384"), "MEMCACHED_CACHE_SIZE=576 in the container's environment")]
     #[case(json!({"command": ["memcached", "-m", "384"]}), "-m 576 in the container's command")]
     #[case(json!({"args": ["--maxmemory", "384mb"]}), "--maxmemory 576mb in the container's command")]
-    #[case(json!({"args": ["-c", "shared_buffers=384MB"]}), "shared_buffers=576MB in the container's command")]
+    #[case(variable("ES_JAVA_OPTS", "-Xms384m -Xmx384m"), "-Xmx576m in ES_JAVA_OPTS, and -Xms576m")]
+    #[case(variable("ES_JAVA_OPTS", "-Xms128m -Xmx384m"), "-Xmx576m in ES_JAVA_OPTS")]
     fn a_fixed_heap_keeps_its_share_of_a_raised_limit(#[case] container: Value, #[case] want: &str) {
         assert_eq!(check(container, 768).growing_edit().as_deref(), Some(want));
+    }
+
+    #[rstest]
+    #[case::jvm(json!({"command": ["java", "-Xmx384m"]}), false, true)]
+    #[case::killed_jvm(json!({"command": ["java", "-Xmx384m"]}), true, false)]
+    #[case::postgres(json!({"args": ["-c", "shared_buffers=384MB"]}), false, false)]
+    fn only_a_heap_that_has_fitted_is_said_to_leave_a_raise_unused(
+        #[case] container: Value,
+        #[case] was_killed: bool,
+        #[case] is_unused: bool,
+    ) {
+        let other_pods = check(container, 768);
+        let checks = [HeapCheck { was_killed, ..other_pods.clone() }, other_pods];
+        assert_eq!(!heap_warnings(&checks).is_empty(), is_unused);
     }
 
     #[rstest]

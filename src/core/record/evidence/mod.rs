@@ -1,6 +1,7 @@
 //! The evidence for a run's values: which checks passed, and whether the pods are still healthy.
 
 pub(crate) mod cuts;
+pub(crate) mod last_kill;
 pub(crate) mod oom;
 pub mod problem;
 pub(crate) mod recheck;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::last_kill::{LastKill, LimitAtKill};
 use crate::core::base::name_list::name_list;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
@@ -50,7 +51,9 @@ pub(crate) fn unhealthy_pods<'a>(
             let reason = crash_reason(container, period, now).or(was_killed_in_run.then_some(OOM_KILLED))?;
             let needs_more_memory =
                 reason == OOM_KILLED && rescue.is_some_and(|run| keeps_template_limit(run, name, container));
-            has_values.then(|| UnhealthyPod {
+            // Only a kill at the raised limit shows that it is too low.
+            let is_unproven = needs_more_memory && !was_killed_in_run && has_hidden_limit(runs, pod, name, now);
+            (has_values && !is_unproven).then(|| UnhealthyPod {
                 pod: pod.name.clone(),
                 container: (*name).clone(),
                 reason,
@@ -63,6 +66,12 @@ pub(crate) fn unhealthy_pods<'a>(
     let mut unhealthy = pods.filter(|pod| pod.is_live()).filter_map(recheck).collect::<Vec<_>>();
     unhealthy.sort_by(|a, b| a.pod.cmp(&b.pod));
     unhealthy
+}
+
+/// Whether a resize by hand hides the limit that the container had at its last OOM kill.
+fn has_hidden_limit(runs: &[RunSummary], pod: &PodView, name: &str, now: Timestamp) -> bool {
+    let kill = LastKill::of(runs, pod, name, None, now);
+    pod.is_resized_by_hand && kill.is_some_and(|kill| kill.limit() == LimitAtKill::Unknown)
 }
 
 /// Whether the container has at least the memory limit of the template. Part of a cut may remain after a raise.

@@ -6,6 +6,7 @@ use super::{Diagnosis, Raise, Remedy};
 use crate::core::model::quota_message::QuotaExcess;
 use crate::core::model::resources::{format_set_flags, format_values};
 use crate::core::model::suggestion::{Suggestion, command};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::status::reports::SaturatedHpa;
@@ -15,10 +16,9 @@ impl Diagnosis<'_> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other findings name pods")]
     pub(super) fn remedy_without_pod(&self, trouble: &Trouble) -> Option<Remedy> {
         let reference = &self.workload.reference;
-        let namespace = &reference.namespace;
         let missing = match &trouble.kind {
             TroubleKind::HpaAtMaximum { .. } => {
-                return self.reports.hpa.as_ref().map(|hpa| raise_maximum(hpa, namespace));
+                return self.reports.hpa.as_ref().map(|hpa| raise_maximum(hpa, reference));
             }
             TroubleKind::JobFailed { job } => return Some(self.inspect_job(job)),
             TroubleKind::MissingPods { missing } => *missing,
@@ -85,13 +85,16 @@ impl Raise {
 }
 
 /// At most twice the maximum, because a metric need not fall with more pods.
-fn raise_maximum(hpa: &SaturatedHpa, namespace: &str) -> Remedy {
+fn raise_maximum(hpa: &SaturatedHpa, workload: &WorkloadRef) -> Remedy {
     let replicas = hpa.wanted_replicas.min(hpa.max_replicas.saturating_mul(2));
     let (object, field) = match &hpa.scaled_object {
         Some(name) => (format!("scaledobject/{name}"), "maxReplicaCount"),
         None => (format!("hpa/{}", hpa.name), "maxReplicas"),
     };
-    Remedy::RaiseMaxReplicas(patch(&object, &json!({field: replicas}), namespace))
+    Remedy::RaiseMaxReplicas {
+        patch: patch(&object, &json!({field: replicas}), &workload.namespace),
+        recommend: hpa.is_far_above_request_target.then(|| Box::new(command("recommend", workload))),
+    }
 }
 
 fn patch_quota(name: &str, hard: Map<String, Value>, namespace: &str) -> Suggestion {

@@ -60,7 +60,13 @@ pub(crate) enum Remedy {
     RaiseQuota(Vec<Suggestion>),
     /// The quota has room now, and the controller has not tried again.
     Retry(Suggestion),
-    RaiseMaxReplicas(Suggestion),
+    RaiseMaxReplicas {
+        patch: Suggestion,
+        /// Set if the pods use far more of their request than the HPA wants.
+        recommend: Option<Box<Suggestion>>,
+    },
+    /// A pod lacks room, and nothing shows that it needs less.
+    FindWaste(Suggestion),
     /// An HPA needs it.
     AddRequest(TemplateChange),
     /// The same where kapr can give no amount or no command, as an instruction without its period.
@@ -117,7 +123,8 @@ impl Remedy {
             | Self::RaiseLimit(Raise { command, .. })
             | Self::CancelResize(command)
             | Self::Retry(command)
-            | Self::RaiseMaxReplicas(command)
+            | Self::RaiseMaxReplicas { patch: command, .. }
+            | Self::FindWaste(command)
             | Self::RaisePodLimit(command)
             | Self::DeletePods(command)
             | Self::AddHeadroom(Raise { command, .. })
@@ -138,6 +145,7 @@ impl Remedy {
             Self::AddHeadroom(_)
                 | Self::AddRequest(_)
                 | Self::AddRequestByHand(_)
+                | Self::FindWaste(_)
                 | Self::Inspect(_)
                 | Self::Refused { is_cured: false, .. }
         )
@@ -178,7 +186,8 @@ impl<'a> Diagnosis<'a> {
                 self.deletion(pod).or_else(|| self.raise()).or_else(|| self.limit_range(trouble))
             }
             TroubleKind::Unschedulable { reason } => {
-                self.deletion(pod).or_else(|| self.lower_request(pod, reason)).or(Some(describe))
+                let lower = self.deletion(pod).or_else(|| self.lower_request(pod, reason));
+                lower.or_else(|| scheduling::search_for_waste(reason)).or(Some(describe))
             }
             TroubleKind::NotRunning { container, .. } | TroubleKind::Restarting { container } => {
                 let raise = self.starving_limit(trouble).and_then(|_| self.raise());

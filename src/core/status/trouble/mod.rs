@@ -33,10 +33,13 @@ const START: Duration = Duration::from_mins(5);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(tag = "finding")]
 pub enum TroubleKind {
-    /// `limit` is in bytes. Without one, the node or the pod has run out of memory.
+    /// `limit` is that of the time of the kill, in bytes. Without one, the node or the pod has run out of memory.
     OomKilled {
         container: String,
         limit: Option<u64>,
+        /// The pod has been resized since, and no record tells what it had.
+        #[serde(rename = "limitUnknown", skip_serializing_if = "std::ops::Not::not")]
+        is_limit_unknown: bool,
     },
     /// With the scheduler's message.
     Unschedulable {
@@ -164,7 +167,7 @@ impl TroubleKind {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other findings are not about a limit")]
     pub(crate) fn reached_limit(&self) -> Option<Setting> {
         let (container, key, amount) = match self {
-            Self::OomKilled { container, limit } => (container, ResourceKey::LimitsMemory, (*limit)?),
+            Self::OomKilled { container, limit, .. } => (container, ResourceKey::LimitsMemory, (*limit)?),
             Self::WorkersOomKilled { container, limit } => (container, ResourceKey::LimitsMemory, *limit),
             Self::CpuAtLimit { container, limit } | Self::Throttled { container, limit, .. } => {
                 (container, ResourceKey::LimitsCpu, *limit)

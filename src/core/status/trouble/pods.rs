@@ -10,7 +10,7 @@ use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::stalled_resize::StalledResize;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView, has_older_template};
 use crate::core::model::resources::ResourceKey;
-use crate::core::record::evidence::oom::LastKill;
+use crate::core::record::evidence::last_kill::{LastKill, LimitAtKill};
 use crate::core::record::journal::RunSummary;
 use crate::core::status::reports::Probe;
 
@@ -59,10 +59,11 @@ impl Subject<'_> {
         runs: &[RunSummary],
     ) -> Option<TroubleKind> {
         let container = name.to_owned();
-        let kill = LastKill::of(runs, pod, name, self.now).map(|kill| kill.given_template(pod, name, self.workload));
-        if self.is_within(RECENT, kill.and_then(LastKill::at_current_limit)) {
-            let limit = applied_resources(view).without_zero_limits().get(ResourceKey::LimitsMemory);
-            return Some(TroubleKind::OomKilled { container, limit });
+        let kill = LastKill::of(runs, pod, name, self.workload, self.now);
+        if let Some(kill) = kill.filter(|kill| !kill.is_cured() && self.is_within(RECENT, Some(kill.at))) {
+            let limit = if let LimitAtKill::Bytes(bytes) = kill.limit() { Some(bytes) } else { None };
+            let is_limit_unknown = kill.limit() == LimitAtKill::Unknown;
+            return Some(TroubleKind::OomKilled { container, limit, is_limit_unknown });
         }
         if !pod.is_live() {
             return None;

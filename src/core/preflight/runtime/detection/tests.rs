@@ -53,8 +53,15 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
 fn a_setting_that_may_not_apply_is_a_warning(#[case] variables: Value, #[case] errors: usize, #[case] want: &str) {
     let env = variables.as_object().unwrap().iter().map(|(name, value)| json!({"name": name, "value": value}));
     let heaps = container_heaps(&json!({"env": env.collect::<Vec<_>>()}), &ConfigMaps::new(), None);
-    let check =
-        |heap| HeapCheck { container: "app".into(), pods: 1, before: None, after: 768 << 20, restarts: false, heap };
+    let check = |heap| HeapCheck {
+        container: "app".into(),
+        pods: 1,
+        before: None,
+        after: 768 << 20,
+        restarts: false,
+        was_killed: false,
+        heap,
+    };
     let checks = heaps.into_iter().map(check).collect::<Vec<_>>();
     assert_eq!(checks.iter().filter(|check| check.is_refused(&checks)).count(), errors);
     assert!(heap_warnings(&checks).concat().contains(want), "{checks:?}");
