@@ -2,8 +2,8 @@
 # Bind kapr-rollout in each namespace where pods are resized:
 #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE
 # For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.
-# kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence
-# policies.
+# kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, lets evict look for a node for each
+# replacement, and lets runs detect pending persistence policies.
 # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is
 # queried by URL does not need it.
 # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the
@@ -81,6 +81,9 @@ metadata:
   name: kapr-cluster
   labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
+- apiGroups: [""]
+  resources: ["persistentvolumes"]
+  verbs: ["get"]
 - apiGroups: [""]
   resources: ["nodes"]
   verbs: ["get", "list", "watch"]

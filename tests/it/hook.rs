@@ -47,6 +47,7 @@ fn hook_input() -> HookInput {
             created_at: None,
             owners: Vec::new(),
             claims: Vec::new(),
+            constraints: Box::default(),
             detachment: None,
         },
         eviction: EvictionView {

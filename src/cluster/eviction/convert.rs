@@ -86,6 +86,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         created_at: meta.creation_timestamp.as_ref().map(|time| time.0),
         owners: meta.owner_references.iter().flatten().map(|owner| json!(owner)).collect(),
         claims: claims.map(|claim| claim.claim_name.clone()).collect(),
+        constraints: Box::new(spec.constraints()),
         detachment,
     })
 }

@@ -8,6 +8,7 @@ pub(crate) mod owners;
 pub(crate) mod partial_pod;
 pub(crate) mod pending;
 pub(crate) mod permissions;
+pub(crate) mod places;
 pub(crate) mod surge;
 
 use std::collections::BTreeMap;

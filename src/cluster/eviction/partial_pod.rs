@@ -1,13 +1,17 @@
 //! A partial Pod type with the fields that eviction reads.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{self as kubernetes, EvictionResponder};
 use kube::api::ApiResource;
 use kube::core::Object;
 use kube::{Api, Client};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use crate::cluster::wire::partial_pod::{Container, Status};
+use crate::core::eviction::places::Constraints;
 
 pub(crate) type Pod = Object<Spec, Status>;
 
@@ -20,6 +24,25 @@ pub(crate) struct Spec {
     pub volumes: Option<Vec<Volume>>,
     pub eviction_responders: Option<Vec<EvictionResponder>>,
     pub scheduling_group: Option<IgnoredAny>,
+    pub node_selector: Option<BTreeMap<String, String>>,
+    pub tolerations: Option<Vec<Value>>,
+    pub affinity: Option<Value>,
+}
+
+impl Spec {
+    pub(crate) fn constraints(&self) -> Constraints {
+        let ports = self.containers.iter().flatten().flat_map(|container| container.ports.iter().flatten());
+        let host_ports = ports.filter_map(|port| {
+            let number = port.host_port.filter(|number| *number > 0)?;
+            Some(format!("{number}/{}", port.protocol.as_deref().unwrap_or("TCP")))
+        });
+        Constraints {
+            node_selector: self.node_selector.clone().unwrap_or_default(),
+            tolerations: self.tolerations.clone().unwrap_or_default(),
+            affinity: self.affinity.clone().unwrap_or_default(),
+            host_ports: host_ports.collect(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]

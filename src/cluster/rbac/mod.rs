@@ -69,13 +69,17 @@ impl Permission {
         let subresource = if self.subresource.is_empty() { String::new() } else { format!("/{}", self.subresource) };
         format!("{}{group}{subresource}", self.resource)
     }
+
+    /// The target, and the name if it is for one object.
+    pub(crate) fn object(&self) -> String {
+        self.name.map_or_else(|| self.target(), |name| format!("{} {name}", self.target()))
+    }
 }
 
 impl fmt::Display for Permission {
     /// `patch pods/resize` or `get deployments.apps`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.verb, self.target())?;
-        self.name.iter().try_for_each(|name| write!(f, " {name}"))
+        write!(f, "{} {}", self.verb, self.object())
     }
 }
 
@@ -188,6 +192,8 @@ const ANALYZE: &[PermissionRule] = &[
     required("pods/portforward", &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
+const FIND_PLACE: &str = "warn that no node accepts a replacement";
+
 const SUGGEST_SURGE: &str = "check whether --surge would avoid a downtime";
 
 const EVICT: &[PermissionRule] = &[
@@ -207,7 +213,9 @@ const EVICT: &[PermissionRule] = &[
     optional("namespaces", &["get"], "warn that a replacement would be below kapr.dev/min"),
     optional("pods.metrics.k8s.io", LIST, "warn that a replacement's limit would be below the usage"),
     optional("resourcequotas", LIST, "warn that a quota may reject a replacement"),
-    optional("persistentvolumeclaims", &["get"], SUGGEST_SURGE),
+    optional("persistentvolumeclaims", &["get"], FIND_PLACE),
+    optional("persistentvolumes", &["get"], FIND_PLACE).cluster_wide(),
+    optional("nodes", LIST, FIND_PLACE).cluster_wide(),
     optional("services", LIST, SUGGEST_SURGE),
     optional("networkpolicies.networking.k8s.io", LIST, SUGGEST_SURGE),
     optional("daemonsets.apps", LIST, SUGGEST_SURGE),
@@ -374,16 +382,16 @@ pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str
 
 /// Generates `docs/rbac.yaml`, with one role per feature.
 pub(crate) fn reference_yaml() -> String {
-    let rollout = permissions_for(RbacFeature::Rollout);
-    let (namespaced, cluster_wide): (Vec<Permission>, Vec<Permission>) =
-        rollout.into_iter().partition(|permission| permission.namespaced);
+    let [(namespaced, of_rollout), (evict, of_evict)]: [(Vec<Permission>, Vec<Permission>); 2] =
+        [RbacFeature::Rollout, RbacFeature::Evict]
+            .map(|feature| permissions_for(feature).into_iter().partition(|permission| permission.namespaced));
     let mut text = String::from(
         "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
          # Bind kapr-rollout in each namespace where pods are resized:\n\
          #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE\n\
          # For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.\n\
-         # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, and lets runs detect pending persistence\n\
-         # policies.\n\
+         # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, lets evict look for a node for each\n\
+         # replacement, and lets runs detect pending persistence policies.\n\
          # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is\n\
          # queried by URL does not need it.\n\
          # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
@@ -397,9 +405,9 @@ pub(crate) fn reference_yaml() -> String {
     );
     let roles = [
         ("kapr-rollout", namespaced),
-        ("kapr-cluster", cluster_wide),
+        ("kapr-cluster", [of_rollout, of_evict].concat()),
         ("kapr-analyze", permissions_for(RbacFeature::Analyze)),
-        ("kapr-evict", permissions_for(RbacFeature::Evict)),
+        ("kapr-evict", evict),
         ("kapr-surge", permissions_for(RbacFeature::Surge)),
         ("kapr-persist", permissions_for(RbacFeature::Persist)),
         ("kapr-adopt", permissions_for(RbacFeature::Adopt)),

@@ -24,12 +24,6 @@ impl PdbList {
         list(&api, ListParams::default().limit(PAGE_SIZE), "PodDisruptionBudgets", view).await.map(Self)
     }
 
-    /// Whether the PDBs might block an eviction right now: one allows no disruption, or there are several, which may
-    /// select the same pod. The Eviction API rejects such a pod.
-    pub(crate) fn may_block(&self) -> bool {
-        self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
-    }
-
     pub(crate) fn selectors(&self) -> impl Iterator<Item = (&str, &LabelSelector)> {
         self.0.iter().map(|(selector, budget)| (budget.name.as_str(), selector))
     }

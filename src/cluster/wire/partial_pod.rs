@@ -126,6 +126,14 @@ pub(crate) struct Container {
     pub restart_policy: Option<Box<str>>,
     pub resize_policy: Option<Vec<ResizePolicy>>,
     pub resources: Option<PartialResources>,
+    pub ports: Option<Vec<Port>>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Port {
+    pub host_port: Option<i32>,
+    pub protocol: Option<Box<str>>,
 }
 
 impl Container {

@@ -210,15 +210,16 @@ fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
     let mut lines: Vec<(Vec<&str>, Permission)> = Vec::new();
     for permission in permissions {
         let shares_line = |other: &Permission| {
-            (other.group, other.resource_path(), other.required)
-                == (permission.group, permission.resource_path(), permission.required)
+            other.target() == permission.target()
+                && other.name == permission.name
+                && other.required == permission.required
         };
         match lines.iter_mut().find(|(_, first)| shares_line(first)) {
             Some((verbs, _)) => verbs.push(permission.verb),
             None => lines.push((vec![permission.verb], *permission)),
         }
     }
-    lines.into_iter().map(|(verbs, first)| (format!("{} {}", verbs.join(", "), first.target()), first)).collect()
+    lines.into_iter().map(|(verbs, first)| (format!("{} {}", verbs.join(", "), first.object()), first)).collect()
 }
 
 #[cfg(test)]
@@ -231,6 +232,13 @@ mod tests {
             .into_iter()
             .filter(|permission| names.contains(&permission.to_string().as_str()))
             .collect()
+    }
+
+    #[test]
+    fn a_permission_for_one_object_names_it() {
+        let missing = permissions_named(RbacFeature::Rollout, &["list namespaces", "get namespaces kube-system"]);
+        let lines: Vec<String> = by_resource(&missing).into_iter().map(|(text, _)| text).collect();
+        assert_eq!(lines, ["list namespaces", "get namespaces kube-system"]);
     }
 
     #[test]

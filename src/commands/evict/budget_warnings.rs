@@ -3,23 +3,24 @@
 use std::collections::BTreeMap;
 
 use super::loss_warnings::{MAX_NAMES, format_pod_names};
-use crate::cluster::resources::pdbs::PdbList;
-use crate::core::eviction::budget::{BudgetBlock, BudgetView, budget_block};
+use super::selection::SelectedPods;
+use crate::core::eviction::budget::{BudgetBlock, BudgetView};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
 /// The pods that no wait would unblock.
-pub(super) fn blocked_for_good<'a>(pdbs: &PdbList, pods: &'a [TargetPod]) -> impl Iterator<Item = &'a TargetPod> {
-    pods.iter()
-        .filter(|pod| matches!(budget_block(pod, &pdbs.covering(&pod.labels)), Some(BudgetBlock::AlwaysBlocks(_))))
+pub(super) fn blocked_for_good(selected: &SelectedPods) -> impl Iterator<Item = &TargetPod> {
+    let blocked =
+        selected.with_verdicts().filter(|(_, verdict)| matches!(verdict.block, Some(BudgetBlock::AlwaysBlocks(_))));
+    blocked.map(|(pod, _)| pod)
 }
 
 /// Warnings for the pods that are blocked now.
-pub(super) fn warnings(pdbs: &PdbList, pods: &[TargetPod], mode: Mode) -> Vec<String> {
+pub(super) fn warnings(selected: &SelectedPods, mode: Mode) -> Vec<String> {
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();
-    for pod in pods {
-        if let Some(block) = budget_block(pod, &pdbs.covering(&pod.labels)) {
+    for (pod, verdict) in selected.with_verdicts() {
+        if let Some(block) = &verdict.block {
             blocked.entry(reason_and_remedy(block, pod)).or_default().push(pod);
         }
     }
@@ -32,7 +33,7 @@ pub(super) fn warnings(pdbs: &PdbList, pods: &[TargetPod], mode: Mode) -> Vec<St
 }
 
 /// The remedy is empty, or a sentence with a leading space.
-fn reason_and_remedy(block: BudgetBlock<'_>, pod: &TargetPod) -> (String, &'static str) {
+fn reason_and_remedy(block: &BudgetBlock, pod: &TargetPod) -> (String, &'static str) {
     match block {
         BudgetBlock::MultipleBudgets(budgets) => {
             let names = text::list(budgets.iter().map(|budget| &*budget.name), MAX_NAMES);
@@ -46,10 +47,7 @@ fn reason_and_remedy(block: BudgetBlock<'_>, pod: &TargetPod) -> (String, &'stat
             let reason = format!("PodDisruptionBudget {name} also blocks running pods that are not ready ({status})");
             (reason, " Set its unhealthyPodEvictionPolicy to AlwaysAllow to evict them.")
         }
-        BudgetBlock::SyncFailed(budget @ BudgetView { name, sync_error, .. }) => (
-            format!("PodDisruptionBudget {name} allows no disruptions ({sync_error})"),
-            if budget.lacks_scale_subresource() { " Set minAvailable to an integer." } else { "" },
-        ),
+        BudgetBlock::SyncFailed(budget) => (format!("{}, so it allows no disruptions", budget.sync_failure()), ""),
         BudgetBlock::AlwaysBlocks(budget @ BudgetView { name, needed, expected, .. }) => (
             format!("PodDisruptionBudget {name} can never allow an eviction (it needs {needed} healthy of {expected})"),
             remedy_for_good(budget, pod),

@@ -17,6 +17,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
 use crate::core::eviction::requester::MIRROR_REFUSAL;
+use crate::core::eviction::verdict::Movement;
 use crate::error::CommandResult;
 use crate::render::eviction::pod_name;
 use crate::render::term::table::{Column, Spare, Table};
@@ -95,8 +96,11 @@ async fn read_rows(
         let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
         let responders = activation_order(if mode == Mode::Api { &[] } else { &pod.responders });
         let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
-        let moved = selected.is_moved(&pod).then(|| "replaced first".to_owned());
-        let exception = moved.or_else(|| selected.refused.get(&target.uid).map(|reason| format!("stays: {reason}")));
+        let exception = match selected.movement(&pod) {
+            Movement::Evicted(_) => None,
+            Movement::ReplacedFirst => Some("replaced first".to_owned()),
+            Movement::Stays(reason) => Some(format!("stays: {reason}")),
+        };
         let response = match dry_run {
             DryRun::Server if exception.is_none() => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
             DryRun::None | DryRun::Client | DryRun::Server => None,
@@ -218,6 +222,7 @@ mod tests {
             created_at: None,
             owners: Vec::new(),
             claims: Vec::new(),
+            constraints: Box::default(),
             detachment: None,
         };
         Row { pod, namespace: None, exception: None, responders: activation_order(declared), budgets, response }

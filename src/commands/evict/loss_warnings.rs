@@ -7,9 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::verdicts::FactReader;
 use crate::cli::session::Session;
-use crate::cluster::KubeLifecycle;
-use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::resources::jobs;
 use crate::cluster::resources::quotas::quotas;
 use crate::core::eviction::job::JobView;
@@ -57,30 +56,26 @@ pub(super) async fn warnings(
 
 /// Counts pods rather than replicas, which covers every kind of owner and needs no further permission.
 pub(super) async fn causing_downtime<'a>(
-    lifecycle: &KubeLifecycle,
-    namespace: &str,
+    reader: &FactReader<'_>,
     pods: &'a [TargetPod],
     max_unavailable: usize,
 ) -> Vec<&'a TargetPod> {
     if last_ready_pods(pods, pods, max_unavailable).is_empty() {
         return Vec::new();
     }
-    let all = lifecycle.targets(namespace, &TargetPodFilter::default()).await.unwrap_or_default();
-    last_ready_pods(pods, &all, max_unavailable)
+    last_ready_pods(pods, reader.pods().await, max_unavailable)
 }
 
 /// For pods that are to surge, and that are evicted if their replacement cannot be created.
 pub(super) async fn downtime_by_quota(
-    session: &Session,
-    lifecycle: &KubeLifecycle,
-    namespace: &str,
+    reader: &FactReader<'_>,
     moved: &[TargetPod],
     max_unavailable: usize,
 ) -> Option<String> {
-    if quotas(&session.connection.read, namespace).await.is_some_and(|quotas| quotas.is_empty()) {
+    if quotas(&reader.connection.read, reader.namespace).await.is_some_and(|quotas| quotas.is_empty()) {
         return None;
     }
-    let pods = causing_downtime(lifecycle, namespace, moved, max_unavailable).await;
+    let pods = causing_downtime(reader, moved, max_unavailable).await;
     let names = text::list(pods.iter().map(|pod| &*pod.target.name), pods.len());
     (!pods.is_empty()).then(|| format!("If a quota has no room for an extra pod, these have downtime: {names}."))
 }

@@ -6,10 +6,12 @@ mod dry_run;
 mod loss_warnings;
 mod node;
 mod operands;
+mod place_warnings;
 mod plan;
 mod responders;
 mod selection;
 mod surge;
+mod verdicts;
 
 use std::sync::Arc;
 use std::time::Duration;

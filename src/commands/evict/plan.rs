@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use tokio::sync::OnceCell;
+
 use super::loss_warnings::{self, format_pod_names};
 use super::selection::{self, SelectedPods};
-use super::{EvictArgs, ModeFlag, budget_warnings, node, surge};
+use super::verdicts::FactReader;
+use super::{EvictArgs, ModeFlag, budget_warnings, node, place_warnings, surge};
 use crate::cli::session::Session;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::eviction::places::NodeList;
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
-use crate::cluster::resources::pdbs::PdbList;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy, stay_message};
+use crate::core::eviction::verdict::Movement;
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::preflight::PermissionPurpose;
@@ -50,7 +54,7 @@ pub(super) async fn plan(
 
     let mut plan = NamespacePlan { namespace, resolved, selected };
     plan.add_moves(args, session).await?;
-    plan.add_warnings(args, session, lifecycle).await;
+    plan.add_warnings(args, session, lifecycle, &OnceCell::new()).await;
     Ok(vec![plan])
 }
 
@@ -62,6 +66,7 @@ async fn plan_nodes(
 ) -> CommandResult<Vec<NamespacePlan>> {
     let (mut plans, mut failed) = (Vec::new(), Vec::new());
     let mut first_error = None;
+    let nodes = OnceCell::new();
     for (namespace, selected) in node::select_pods(args, session, lifecycle).await? {
         let mut plan = NamespacePlan { namespace, resolved: ResolvedMode::fixed(Mode::Api), selected };
         let planning = async {
@@ -75,7 +80,7 @@ async fn plan_nodes(
             first_error.get_or_insert(error);
             failed.push(plan);
         } else {
-            plan.add_warnings(args, session, lifecycle).await;
+            plan.add_warnings(args, session, lifecycle, &nodes).await;
             plans.push(plan);
         }
     }
@@ -116,32 +121,39 @@ impl NamespacePlan {
         Ok(())
     }
 
-    async fn add_warnings(&mut self, args: &EvictArgs, session: &Session, lifecycle: &KubeLifecycle) {
+    async fn add_warnings(
+        &mut self,
+        args: &EvictArgs,
+        session: &Session,
+        lifecycle: &KubeLifecycle,
+        nodes: &OnceCell<NodeList>,
+    ) {
         let Self { namespace, resolved, selected } = self;
+        let connection = &session.connection;
+        let reader =
+            FactReader { connection, lifecycle, namespace, emptied: args.nodes(), nodes, pods: OnceCell::new() };
+        selected.verdicts = reader.verdicts(selected).await;
+
         let evicted = selected.pods.iter().filter(|pod| !selected.is_refused(pod)).cloned().collect::<Vec<_>>();
         let unmoved = evicted.iter().filter(|pod| !selected.is_moved(pod)).cloned().collect::<Vec<_>>();
         let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
 
-        let mut needing_surge = loss_warnings::causing_downtime(lifecycle, namespace, &unmoved, max_unavailable).await;
+        let mut needing_surge = loss_warnings::causing_downtime(&reader, &unmoved, max_unavailable).await;
         let mut of_routes =
             refusals(selected).into_iter().chain(without_surge(selected)).map(Hint::from).collect::<Vec<_>>();
-        of_routes.extend(surge::new_node_warning(args, session, lifecycle, namespace, selected).await);
+        of_routes.extend(place_warnings::warnings(args, namespace, selected));
 
         let mut warnings = Vec::new();
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
             let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
-            warnings
-                .extend(loss_warnings::downtime_by_quota(session, lifecycle, namespace, &moved, max_unavailable).await);
+            warnings.extend(loss_warnings::downtime_by_quota(&reader, &moved, max_unavailable).await);
         }
         warnings.extend(loss_warnings::warnings(session, namespace, &evicted, &needing_surge).await);
         if resolved.mode == Mode::Api {
             warnings.extend(loss_warnings::skipped_responders(&evicted));
         }
-        // If budgets cannot be listed, a blocked pod is reported only during its eviction.
-        if let Some(pdbs) = PdbList::list(&session.connection.read, namespace).await.ok().filter(PdbList::may_block) {
-            warnings.extend(budget_warnings::warnings(&pdbs, &unmoved, resolved.mode));
-            needing_surge.extend(budget_warnings::blocked_for_good(&pdbs, &unmoved));
-        }
+        warnings.extend(budget_warnings::warnings(selected, resolved.mode));
+        needing_surge.extend(budget_warnings::blocked_for_good(selected));
 
         let of_other_kinds = unmoved.iter().filter(|pod| pod.deployment().is_none()).collect::<Vec<_>>();
         if args.surge_policy().is_none() {
@@ -168,7 +180,7 @@ fn refusals(selected: &SelectedPods) -> Vec<String> {
 fn without_surge(selected: &SelectedPods) -> Vec<String> {
     let mut by_reason = BTreeMap::<_, Vec<_>>::new();
     for pod in &selected.pods {
-        if let Some(Route::Evict(reason)) = selected.route(pod) {
+        if let Movement::Evicted(Some(reason)) = selected.movement(pod) {
             by_reason.entry(reason).or_default().push(pod);
         }
     }

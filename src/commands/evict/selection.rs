@@ -16,6 +16,7 @@ use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::eviction::surge::route::Route;
+use crate::core::eviction::verdict::{Movement, Verdict};
 use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Hint, Suggestion, command};
@@ -44,6 +45,8 @@ pub(super) struct SelectedPods {
     pub surge: Option<SurgePlan>,
     /// The targets that are left alone, with the reason.
     pub refused: BTreeMap<PodUid, String>,
+    /// Empty in a namespace that could not be planned.
+    pub verdicts: BTreeMap<PodUid, Verdict>,
 }
 
 impl SelectedPods {
@@ -55,15 +58,32 @@ impl SelectedPods {
     ) -> Self {
         pods.retain(|pod| targets.contains(&pod.target));
         let descriptions = vec![description];
-        Self { targets, pods, descriptions, warnings, expected: Vec::new(), surge: None, refused: BTreeMap::new() }
+        Self {
+            targets,
+            pods,
+            descriptions,
+            warnings,
+            expected: Vec::new(),
+            surge: None,
+            refused: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
+        }
     }
 
     pub(super) fn is_refused(&self, pod: &TargetPod) -> bool {
         self.refused.contains_key(&pod.target.uid)
     }
 
+    pub(super) fn movement(&self, pod: &TargetPod) -> Movement {
+        Movement::of(pod, self.route(pod), self.refused.get(&pod.target.uid).map(String::as_str))
+    }
+
     pub(super) fn is_moved(&self, pod: &TargetPod) -> bool {
-        matches!(self.route(pod), Some(Route::Surge(_))) || pod.detachment.is_some()
+        self.movement(pod) == Movement::ReplacedFirst
+    }
+
+    pub(super) fn with_verdicts(&self) -> impl Iterator<Item = (&TargetPod, &Verdict)> {
+        self.pods.iter().filter_map(|pod| Some((pod, self.verdicts.get(&pod.target.uid)?)))
     }
 
     pub(super) fn route(&self, pod: &TargetPod) -> Option<&Route> {

@@ -6,22 +6,14 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use futures::stream::{StreamExt as _, iter};
 
+use super::EvictArgs;
 use super::loss_warnings::format_pod_names;
-use super::responders::FailureFlag;
-use super::selection::SelectedPods;
-use super::{EvictArgs, ModeFlag};
 use crate::cli::args::rollout::DryRun;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::cluster::eviction::client::KubeLifecycle;
-use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
-use crate::cluster::resources::pod_config;
-use crate::core::eviction::command::EvictCommand;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
-use crate::core::model::suggestion::{Hint, hint};
-use crate::core::preflight::capacity::surge::MAX_NODES;
-use crate::core::preflight::capacity::trial_room::open_nodes;
 use crate::engine::eviction::SurgePlan;
 use crate::engine::eviction::router::Router;
 use crate::error::CommandResult;
@@ -109,59 +101,4 @@ pub(super) async fn suggestion(
     pods.retain(|pod| matches!(routes.remove(&pod.target.uid), Some(Route::Surge(_))));
     let flag = if args.node.is_empty() { "--surge" } else { "--surge=preferred" };
     (!pods.is_empty()).then(|| format!("Add {flag} to start the replacement first: {}.", format_pod_names(&pods)))
-}
-
-/// For the moved pods whose replacement no present node accepts. Best effort: the scheduler has the last word.
-pub(super) async fn new_node_warning(
-    args: &EvictArgs,
-    session: &Session,
-    lifecycle: &KubeLifecycle,
-    namespace: &str,
-    selected: &SelectedPods,
-) -> Option<Hint> {
-    let mut by_workload = BTreeMap::<_, Vec<_>>::new();
-    for pod in selected.pods.iter().filter(|pod| matches!(selected.route(pod), Some(Route::Surge(_)))) {
-        by_workload.entry(pod.deployment()?).or_default().push(pod);
-    }
-    if by_workload.is_empty() {
-        return None;
-    }
-
-    let read = &session.connection.read;
-    let nodes = session.cluster.capacity.list(read, MAX_NODES).await?;
-    let mut waiting = Vec::new();
-    for (workload, pods) in by_workload {
-        let labels = pods[0].labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-        let Ok(replicas) = lifecycle.targets(&workload.namespace, &TargetPodFilter { labels, name: None }).await else {
-            continue;
-        };
-        let Ok(Some(manifest)) = pod_config::pod(read, &workload.namespace, &pods[0].target.name).await else {
-            continue;
-        };
-
-        let occupied = replicas.iter().filter(|pod| pod.is_active()).filter_map(|pod| pod.node.as_deref()).collect();
-        let open = open_nodes(&manifest, &manifest, &nodes, &occupied);
-        if open.iter().all(|node| args.node.iter().any(|emptied| **emptied == **node)) {
-            waiting.extend(pods);
-        }
-    }
-
-    if waiting.is_empty() {
-        return None;
-    }
-
-    let names = format_pod_names(&waiting);
-    let command = EvictCommand {
-        surge: None,
-        uses_eviction_api: args.mode == ModeFlag::Api,
-        stops_on_responder_failure: args.on_responder_failure == Some(FailureFlag::Stop),
-    };
-    let evict = command.for_pods(namespace, waiting.iter().map(|pod| &*pod.target.name));
-    Some(hint![
-        format!(
-            "The replacement of {names} needs a new node: its selectors, tolerations or anti-affinity rule out the \
-         present ones. kapr waits for an autoscaler. If you have none, first run: "
-        ),
-        evict
-    ])
 }

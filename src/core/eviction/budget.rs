@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::objects::TargetPod;
+use crate::core::model::workload::disruption_budget::sync_remedy;
 
 /// A `PodDisruptionBudget`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -33,10 +34,11 @@ pub struct BudgetView {
 }
 
 impl BudgetView {
-    /// Whether the sync failed because the pods' owner has no scale subresource. The disruption controller needs one
-    /// unless `minAvailable` is an integer.
-    pub(crate) fn lacks_scale_subresource(&self) -> bool {
-        self.sync_error.ends_with("does not implement the scale subresource")
+    /// The `sync_error`, with its remedy if one is known.
+    pub(crate) fn sync_failure(&self) -> String {
+        let Self { name, sync_error, .. } = self;
+        let remedy = sync_remedy(sync_error).map_or_else(String::new, |remedy| format!("; {remedy}"));
+        format!("Kubernetes cannot compute PodDisruptionBudget {name} ({sync_error}{remedy})")
     }
 
     /// Whether it currently blocks the eviction of running pods that are not ready. The API server exempts them from
@@ -53,33 +55,57 @@ impl BudgetView {
 }
 
 /// Why PDBs block a pod's eviction now.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum BudgetBlock<'a> {
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum BudgetBlock {
     /// The API server refuses to evict a pod that several budgets select.
-    MultipleBudgets(&'a [BudgetView]),
+    MultipleBudgets(Vec<BudgetView>),
     /// The pod is running but not ready, and the budget protects such pods too.
-    UnhealthyPod(&'a BudgetView),
+    UnhealthyPod(BudgetView),
     /// The disruption controller cannot compute the budget's status.
-    SyncFailed(&'a BudgetView),
+    SyncFailed(BudgetView),
     /// The budget allows no disruption even with all pods ready.
-    AlwaysBlocks(&'a BudgetView),
+    AlwaysBlocks(BudgetView),
     /// The budget allows no disruption now, but may once more pods are ready.
-    Exhausted(&'a BudgetView),
+    Exhausted(BudgetView),
 }
 
 /// Checks a pod against the budgets that select it. Budgets do not apply to pending, finished or terminating pods.
-pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
+pub(crate) fn budget_block(pod: &TargetPod, budgets: &[BudgetView]) -> Option<BudgetBlock> {
     if pod.is_pending || !pod.is_active() {
         return None;
     }
     match budgets {
         [] => None,
-        [budget] if budget.allowed > 0 || (!pod.ready && !budget.blocks_unhealthy()) => None,
-        [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget)),
-        [budget] if !pod.ready => Some(BudgetBlock::UnhealthyPod(budget)),
-        [budget] if budget.always_blocks() => Some(BudgetBlock::AlwaysBlocks(budget)),
-        [budget] => Some(BudgetBlock::Exhausted(budget)),
-        _ => Some(BudgetBlock::MultipleBudgets(budgets)),
+        // The status may be older than the spec.
+        [budget] if budget.allowed > 0 && !budget.blocks_at_any_size => None,
+        [budget] if !pod.ready && !budget.blocks_unhealthy() => None,
+        [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget.clone())),
+        [budget] if !pod.ready => Some(BudgetBlock::UnhealthyPod(budget.clone())),
+        [budget] if budget.always_blocks() => Some(BudgetBlock::AlwaysBlocks(budget.clone())),
+        [budget] => Some(BudgetBlock::Exhausted(budget.clone())),
+        _ => Some(BudgetBlock::MultipleBudgets(budgets.to_vec())),
+    }
+}
+
+impl BudgetBlock {
+    /// `None` if the pod can still leave after its replacement has started.
+    pub(crate) fn reason_against_surge(&self) -> Option<String> {
+        let budget = match self {
+            Self::MultipleBudgets(_) => {
+                return Some("it has several PodDisruptionBudgets, so it cannot be evicted".to_owned());
+            }
+            // It blocks a plain eviction too, and the replacement avoids a downtime once it is mended.
+            Self::SyncFailed(_) => return None,
+            Self::UnhealthyPod(budget) | Self::AlwaysBlocks(budget) | Self::Exhausted(budget) => budget,
+        };
+
+        let BudgetView { name, needed, expected, .. } = budget;
+        if budget.blocks_at_any_size {
+            // Detaching the pod would get around a budget that is meant to forbid every eviction.
+            return Some(format!("PodDisruptionBudget {name} allows no eviction at any size"));
+        }
+        (needed > expected && *expected > 0)
+            .then(|| format!("PodDisruptionBudget {name} needs {needed} pods of {expected}, so one more is not enough"))
     }
 }
 
@@ -104,7 +130,7 @@ mod tests {
     fn multiple_budgets_block_an_unready_pod() {
         let lenient = BudgetView { always_allows_unhealthy: true, ..budget(2, 1) };
         let budgets = [lenient.clone(), lenient];
-        assert_eq!(budget_block(&unready_pod(), &budgets), Some(BudgetBlock::MultipleBudgets(&budgets)));
+        assert_eq!(budget_block(&unready_pod(), &budgets), Some(BudgetBlock::MultipleBudgets(budgets.to_vec())));
     }
 
     #[rstest]
@@ -114,7 +140,10 @@ mod tests {
     #[case::none_needed_and_one_healthy(1, 0, false)]
     fn one_budget_may_block_an_unready_pod(#[case] healthy: i64, #[case] needed: i64, #[case] blocks: bool) {
         let budgets = [budget(healthy, needed)];
-        assert_eq!(budget_block(&unready_pod(), &budgets), blocks.then_some(BudgetBlock::UnhealthyPod(&budgets[0])));
+        assert_eq!(
+            budget_block(&unready_pod(), &budgets),
+            blocks.then_some(BudgetBlock::UnhealthyPod(budgets[0].clone()))
+        );
     }
 
     #[rstest]

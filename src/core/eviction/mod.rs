@@ -34,6 +34,7 @@ pub(crate) mod order;
 pub mod outcome;
 pub mod owner;
 pub(crate) mod pending;
+pub mod places;
 pub mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;
@@ -42,6 +43,7 @@ pub mod responder_failure;
 pub(crate) mod selection;
 pub(crate) mod status;
 pub mod surge;
+pub(crate) mod verdict;
 pub mod write;
 
 #[cfg(test)]

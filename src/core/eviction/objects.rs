@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::conditions::Conditions;
 use super::order::Responder;
+use super::places::Constraints;
 use super::surge::detachment::Detachment;
 use crate::core::model::pod::Target;
 use crate::core::model::resources::ContainerResources;
@@ -60,6 +61,7 @@ pub struct TargetPod {
     pub owners: Vec<serde_json::Value>,
     /// The names of its `PersistentVolumeClaim`s.
     pub claims: Vec<String>,
+    pub constraints: Box<Constraints>,
     /// Set if `--surge` has taken it out of its ReplicaSet. `controller` is still its Deployment.
     pub detachment: Option<Box<Detachment>>,
 }

@@ -96,7 +96,7 @@ pub(super) fn blocker(blocked: &Blocked) -> String {
         let pods = if budget.needed == 1 { "pod" } else { "pods" };
         let name = text::sanitize(&budget.name);
         if !budget.sync_error.is_empty() {
-            return format!("PodDisruptionBudget {name}: {}", text::sanitize(&budget.sync_error));
+            return text::sanitize(&budget.sync_failure()).into_owned();
         }
         format!("PodDisruptionBudget {name} needs {} healthy {pods} and has {}", budget.needed, budget.healthy)
     });

@@ -56,6 +56,7 @@ kinds! {
     SERVICES = "" / "v1" "services" "services" "Service" true ["svc"], ["status"], false;
     SERVICE_ACCOUNTS = "" / "v1" "serviceaccounts" "serviceaccounts" "ServiceAccount" true ["sa"], [], false;
     CLAIMS = "" / "v1" "persistentvolumeclaims" "persistentvolumeclaims" "PersistentVolumeClaim" true ["pvc"], ["status"], false;
+    VOLUMES = "" / "v1" "persistentvolumes" "persistentvolumes" "PersistentVolume" false ["pv"], ["status"], false;
     EVENTS = "" / "v1" "events" "events" "Event" true ["ev"], [], false;
     LIMIT_RANGES = "" / "v1" "limitranges" "limitranges" "LimitRange" true ["limits"], [], false;
     QUOTAS = "" / "v1" "resourcequotas" "resourcequotas" "ResourceQuota" true ["quota"], ["status"], false;

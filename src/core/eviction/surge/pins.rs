@@ -46,7 +46,7 @@ impl NodePin {
     }
 }
 
-fn tolerates_cordon(toleration: &Value) -> bool {
+pub(crate) fn tolerates_cordon(toleration: &Value) -> bool {
     let [key, effect] = ["key", "effect"].map(|field| toleration[field].as_str().unwrap_or_default());
     matches!(key, "" | CORDON_TAINT) && matches!(effect, "" | "NoSchedule")
 }

@@ -100,10 +100,11 @@ pub(crate) struct SurgeFacts {
 
 impl SurgeFacts {
     pub(crate) fn route(&self, pod: &TargetPod, deployment: DeploymentId, policy: SurgePolicy) -> Route {
-        if let Some(reason) = self.refusal() {
+        let block = budget_block(pod, &self.budgets);
+        if let Some(reason) = self.refusal().or_else(|| block.as_ref()?.reason_against_surge()) {
             return policy.without_surge(reason);
         }
-        if !pod.ready && budget_block(pod, &self.budgets).is_none() {
+        if !pod.ready && block.is_none() {
             return Route::AlreadyDown(deployment);
         }
 
@@ -154,22 +155,7 @@ impl SurgeFacts {
         if let Some(nodes) = &self.closed_pins {
             return Some(format!("it is pinned to {}, where no new pod may start", nodes.join(" and ")));
         }
-        self.claims.iter().find_map(exclusive_claim).or_else(|| self.blocking_budget())
-    }
-
-    fn blocking_budget(&self) -> Option<String> {
-        let [budget, others @ ..] = &self.budgets[..] else { return None };
-        let BudgetView { name, needed, expected, .. } = budget;
-        if !others.is_empty() {
-            Some("it has several PodDisruptionBudgets, so it cannot be evicted".to_owned())
-        } else if budget.blocks_at_any_size {
-            // Detaching the pod would get around a budget that is meant to forbid every eviction.
-            Some(format!("PodDisruptionBudget {name} allows no eviction at any size"))
-        } else if needed > expected && *expected > 0 {
-            Some(format!("PodDisruptionBudget {name} needs {needed} pods of {expected}, so one more is not enough"))
-        } else {
-            None
-        }
+        self.claims.iter().find_map(exclusive_claim)
     }
 }
 

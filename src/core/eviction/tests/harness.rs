@@ -67,6 +67,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         created_at: None,
         owners: Vec::new(),
         claims: Vec::new(),
+        constraints: Box::default(),
         detachment: None,
     }
 }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::preemption::may_preempt;
 use super::{NodeCapacity, PodResize};
+use crate::core::base::json::{items, text};
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::PreflightReport;
 
@@ -51,22 +52,24 @@ pub(crate) fn warning(pod: &PodResize, changes: &[PodResize], nodes: &[NodeCapac
 /// Whether cordoning, `nodeSelector` and taints allow the pod on the node. Affinity is ignored, which can only hide a
 /// warning.
 pub(crate) fn is_schedulable(pod: &Value, node: &Value) -> bool {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let is_tolerated = |taint: &Value| {
-        list(&pod["spec"]["tolerations"]).iter().any(|toleration| {
-            // An empty key or effect matches every taint.
-            let matches = |field: &str| text(&toleration[field]).is_empty() || toleration[field] == taint[field];
-            let any_value = toleration["operator"] == "Exists";
-            matches("key") && matches("effect") && (any_value || text(&toleration["value"]) == text(&taint["value"]))
-        })
-    };
     let mut selector = pod["spec"]["nodeSelector"].as_object().into_iter().flatten();
     node["spec"]["unschedulable"] != true
         && selector.all(|(key, value)| node["metadata"]["labels"][key] == *value)
-        && list(&node["spec"]["taints"])
-            .iter()
-            .all(|taint| taint["effect"] == "PreferNoSchedule" || is_tolerated(taint))
+        && items(&node["spec"]["taints"]).all(|taint| tolerates(items(&pod["spec"]["tolerations"]), taint))
+}
+
+/// Whether the taint lets a pod with these tolerations be scheduled.
+pub(crate) fn tolerates<'a>(mut tolerations: impl Iterator<Item = &'a Value>, taint: &Value) -> bool {
+    taint["effect"] == "PreferNoSchedule" || tolerations.any(|toleration| is_toleration_of(toleration, taint))
+}
+
+fn is_toleration_of(toleration: &Value, taint: &Value) -> bool {
+    // An empty key or effect matches every taint.
+    let names_it =
+        ["key", "effect"].iter().all(|field| text(&toleration[field]).is_empty() || toleration[field] == taint[field]);
+    // The numeric operators are taken to match.
+    let needs_value = matches!(text(&toleration["operator"]), "" | "Equal");
+    names_it && (!needs_value || text(&toleration["value"]) == text(&taint["value"]))
 }
 
 #[cfg(test)]

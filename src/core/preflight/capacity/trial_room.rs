@@ -47,7 +47,7 @@ pub(crate) fn open_nodes(template: &Value, pod: &Value, nodes: &[Value], occupie
 }
 
 /// Whether an affinity term certainly selects the pod with this metadata.
-fn selects(term: &Value, metadata: &Value) -> bool {
+pub(crate) fn selects(term: &Value, metadata: &Value) -> bool {
     let (selector, labels) = (&term["labelSelector"], &metadata["labels"]);
     let holds = |requirement: &Value| {
         let value = &labels[requirement["key"].as_str().unwrap_or_default()];
