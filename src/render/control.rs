@@ -264,6 +264,10 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         ControlError::RolledBack { run } => {
             (format!("run {run} of {workload} is already rolled back: there is nothing to {verb}"), history())
         }
+        ControlError::EarlierRunStands { run, to_run } => (
+            format!("the last change of {workload} is already undone, but run {run} is still in effect"),
+            vec![hint!["to undo that too: ", command("rollback", workload).with_flags(&format!(" --to-run {to_run}"))]],
+        ),
         ControlError::UnknownRun { run, recorded } => {
             let recorded = recorded.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             (format!("the record of {workload} has no run {run}; its runs are {recorded}"), history())

@@ -204,6 +204,7 @@ impl EventScript {
             final_check: None,
             contradiction: None,
             is_in_template: false,
+            has_several_containers: false,
             has_kept_pods: false,
             oom_kills: Vec::new(),
             holds_workload: false,

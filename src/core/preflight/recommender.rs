@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use super::in_place::{InPlace, Obstacle, exclude_above_limits};
 use super::limit_range::LimitRange;
-use crate::core::model::pod::{ContainerRole, PodView};
+use crate::core::model::pod::{ContainerRole, PodView, QosClass};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{
     ContainerResources, ResourceKey, Resources, Setting, Slot, format_set_flags, format_values,
@@ -183,10 +183,22 @@ impl FitInputs<'_> {
     ) -> Option<String> {
         let derived = fitted.settings().filter(|value| given.amount(&value.slot).is_none()).collect();
         let cuts = lowered(&derived, [current]);
-        (!cuts.is_empty()).then(|| format!(
-"kapr has derived lower limits for {}, which keep their ratio to the requests: {}. They free no capacity; \
-                 to keep the current limits, add --requests-only",
-self.workload.reference, format_values(&cuts)))
+        if cuts.is_empty() {
+            return None;
+        }
+
+        // A resize cannot lower only the requests of such a pod.
+        let is_guaranteed = self.pods.iter().any(|pod| pod.qos == QosClass::Guaranteed);
+        let advice = if is_guaranteed {
+            "Guaranteed pods need limits that equal their requests"
+        } else {
+            "They free no capacity; to keep the current limits, add --requests-only"
+        };
+        Some(format!(
+            "kapr has derived lower limits for {}, which keep their ratio to the requests: {}. {advice}",
+            self.workload.reference,
+            format_values(&cuts)
+        ))
     }
 
     fn note_containers_outside_template(

@@ -55,6 +55,11 @@ pub enum ControlError {
     RolledBack {
         run: u32,
     },
+    /// The last change is undone, but the values of `run` still stand. A rollback to `to_run` would undo them.
+    EarlierRunStands {
+        run: u32,
+        to_run: u32,
+    },
     /// The record lacks the run of `--to-run`.
     UnknownRun {
         run: u32,
@@ -321,6 +326,7 @@ impl ControlError {
                 | Self::UndoUnfinished
                 | Self::Ended { .. }
                 | Self::RolledBack { .. }
+                | Self::EarlierRunStands { .. }
                 | Self::OtherValues { .. }
         )
     }

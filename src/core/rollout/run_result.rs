@@ -72,6 +72,8 @@ pub struct RunResult {
     /// The process stopped during an adoption, so the workload may still be held.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub holds_workload: bool,
+    #[serde(skip)]
+    pub has_several_containers: bool,
     /// New pods get every value of the target.
     #[serde(skip)]
     pub is_in_template: bool,

@@ -47,7 +47,8 @@ pub(crate) fn values(measurement: &Measurement) -> String {
         }
     }
     parts.push(format!(
-        "allowed {}",
+        "{} {}",
+        measurement.cutoff_label(),
         unit.format(DisplayedFigure::from(measurement).decisive.allowed.unwrap_or(measurement.threshold))
     ));
     let unknown = measurement.canary.unknown().map(|(state, n)| format!("{n} {state}")).collect::<Vec<_>>();
@@ -73,11 +74,12 @@ fn mean(stats: &GroupStats, unit: Unit) -> String {
 }
 
 /// `web-abc 0.81, allowed 0.25, before 0.02`.
-pub(crate) fn pod(pod: &PodMeasurement, unit: Unit) -> String {
+pub(crate) fn pod(pod: &PodMeasurement, measurement: &Measurement) -> String {
+    let unit = measurement.unit();
     let mut out =
         format!("{} {}", text::sanitize(&pod.sample.name), text::sanitize(&unit.format_state(&pod.sample.state)));
     if let Some(cutoff) = pod.cutoff {
-        let _ = write!(out, ", allowed {}", unit.format(cutoff));
+        let _ = write!(out, ", {} {}", measurement.cutoff_label(), unit.format(cutoff));
     }
     if let Some(baseline) = pod.baseline {
         let _ = write!(out, ", before {}", unit.format(baseline));
@@ -106,7 +108,7 @@ pub(crate) fn log_lines(measurement: &Measurement) -> Vec<String> {
     }];
     // List the pods that fail or may fail, each with its cutoff.
     let suspects = measurement.pods.iter().filter(|pod| pod.fails != Fails::No);
-    out.extend(suspects.take(MAX_PODS).map(|suspect| pod(suspect, measurement.unit())));
+    out.extend(suspects.take(MAX_PODS).map(|suspect| pod(suspect, measurement)));
     out.extend(measurement.remarks.iter().map(|remark| text::sanitize(&remark.to_string()).into_owned()));
     out
 }

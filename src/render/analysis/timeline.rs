@@ -42,7 +42,7 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
     let mut out = vec![format!("  {}  {}", measurement.at.strftime("%H:%M:%SZ"), measurement::summary(measurement))];
     out.extend(measurement.pods.iter().map(|pod| {
         let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
-        format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod, measurement.unit()))
+        format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod, measurement))
     }));
     let unrecorded = measurement.canary.pods.saturating_sub(measurement.pods.len());
     if unrecorded > 0 && !measurement.pods.is_empty() {

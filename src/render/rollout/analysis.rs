@@ -50,8 +50,9 @@ impl RunViewModel {
             let Some(row) = self.by_name.get(&pod.sample.name).and_then(|index| self.rows.get_mut(*index)) else {
                 continue;
             };
-            let cutoff =
-                pod.cutoff.map_or(String::new(), |cutoff| format!(" (allowed {})", measurement.unit().format(cutoff)));
+            let cutoff = pod.cutoff.map_or(String::new(), |cutoff| {
+                format!(" ({} {})", measurement.cutoff_label(), measurement.unit().format(cutoff))
+            });
             let marker = match pod.fails {
                 Fails::Yes => format!("{} ", state_style::BAD),
                 Fails::Perhaps if measurement.shows_harm() => format!("{} ", state_style::WARNING),

@@ -10,7 +10,7 @@ use crate::render::term::text;
 /// The most lines that caveats take on a terminal.
 const MAX_LINES: usize = 3;
 
-pub(crate) const ONE_REPLICA: &str = "one replica: no canary, and no other pod to compare with";
+pub(crate) const ONE_REPLICA: &str = "one pod: no canary, and no other pod to compare with";
 const NO_METRICS: &str = "no metrics";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -170,7 +170,8 @@ impl Summary {
     }
 
     fn checks(&self, result: &RunResult) -> Vec<String> {
-        let is_single = self.started.as_ref().is_some_and(|(_, started)| started.eligible == 1);
+        let was_single = self.started.as_ref().is_some_and(|(_, started)| started.eligible == 1);
+        let is_single = was_single && result.pods.iter().filter(|pod| pod.state != PodState::Gone).count() <= 1;
         let detail = match self.detail {
             Detail::Brief(columns) => Detail::Brief(columns.saturating_sub(LABEL_WIDTH)),
             Detail::Full => Detail::Full,
@@ -256,7 +257,7 @@ fn denial_note(result: &RunResult) -> Option<String> {
 /// The values that new pods will get.
 fn new_pods_note(result: &RunResult) -> Option<String> {
     if !result.restored_persistence.is_empty() {
-        let restored = wording::values_in_prose(&result.restored_persistence);
+        let restored = wording::values_in_result(result, &result.restored_persistence);
         return Some(format!("The next template change applies {restored}, as before this run."));
     }
     let is_on_pods_only = result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
@@ -265,7 +266,7 @@ fn new_pods_note(result: &RunResult) -> Option<String> {
     }
     let still = if result.conclusion.is_validated() { " still" } else { "" };
     (!result.new_pod_values.is_empty() && !wording::warns_about_template(result))
-        .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
+        .then(|| format!("New pods{still} get {}.", wording::values_in_result(result, &result.new_pod_values)))
 }
 
 /// The preempted pods, unless the cause already lists them.

@@ -144,11 +144,11 @@ fn except_suffix(result: &RunResult, states: &[(PodState, &str)]) -> String {
 fn validated_summary(result: &RunResult, suffix: &str) -> String {
     // Adopting the pods' existing values touches no pod.
     if result.pods.is_empty() {
-        return format!("the pods have {}{suffix}", values_in_prose(&result.target));
+        return format!("the pods have {}{suffix}", values_in_result(result, &result.target));
     }
     let pods = result.pods.iter().filter(|pod| matches!(pod.state, PodState::Ready | PodState::Unhealthy)).count();
     if pods == 0 && result.pods.iter().any(|pod| pod.state == PodState::Skipped) && result.is_in_template {
-        return format!("the template has {}, but no pod does yet", values_in_prose(&result.target));
+        return format!("the template has {}, but no pod does yet", values_in_result(result, &result.target));
     }
     if pods == 0
         && result.is_in_template
@@ -156,7 +156,7 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     {
         return format!(
             "the values are persisted: the template and the new pods have {}",
-            values_in_prose(&result.target)
+            values_in_result(result, &result.target)
         );
     }
     if pods == 0 {
@@ -164,11 +164,20 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
     }
     let verb = if pods == 1 { "has" } else { "have" };
     let except = except_suffix(result, EXCLUDED);
-    format!("{} now {verb} {}{suffix}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
+    format!("{} now {verb} {}{suffix}{except}", text::plural(pods, "pod"), values_in_result(result, &result.target))
+}
+
+/// Like [`values_in_prose`], with the name of the container if the workload has others.
+pub(super) fn values_in_result(result: &RunResult, resources: &ContainerResources) -> String {
+    let prose = values_in_prose(resources);
+    match resources.keys().next().filter(|_| resources.len() == 1 && result.has_several_containers) {
+        Some(name) => format!("{prose} in container {}", text::sanitize(name)),
+        None => prose,
+    }
 }
 
 /// `a CPU request of 250m and a memory limit of 256Mi`. With several containers, values are listed by key.
-pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
+fn values_in_prose(resources: &ContainerResources) -> String {
     let mut containers = resources.values();
     let (Some(container), None) = (containers.next(), containers.next()) else { return values(resources) };
     let parts = container.present().map(|(key, value)| {
@@ -195,7 +204,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         None => warning(message),
     };
     if result.outcome == Outcome::Outgrown {
-        let (values, except) = (values_in_prose(&result.target), except_suffix(result, EXCLUDED));
+        let (values, except) = (values_in_result(result, &result.target), except_suffix(result, EXCLUDED));
         return failure(format!("still out of memory; the pods keep {values}{except}"));
     }
     if let Some(message) = final_check_headline(result) {
@@ -205,7 +214,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         let pods = text::plural(result.still_unwell.len(), "pod");
         return warning(format!(
             "the increase has not helped {pods}; the pods keep {}{}",
-            values_in_prose(&result.target),
+            values_in_result(result, &result.target),
             except_suffix(result, EXCLUDED)
         ));
     }

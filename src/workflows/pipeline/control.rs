@@ -188,9 +188,10 @@ impl<'a> ControlRequest<'a> {
             (None, Some(_)) => RollbackScope::File,
             (None, None) => RollbackScope::Name,
         };
+        let to_start = ReturnToRun { number: 0, record, standing: &standing, workload, pods: &pods, now };
         let selected = match self.to_run {
-            Some(number) => ReturnToRun { number, record, standing: &standing, workload, pods: &pods, now }.select(),
-            None => undo.select(scope, record, workload, &pods, now),
+            Some(number) => ReturnToRun { number, ..to_start }.select(),
+            None => undo.select(scope, record, workload, &pods, now).map_err(|error| to_start.with_earlier_run(error)),
         };
         let SelectedRollback { run, intent } = match selected {
             Ok(selected) => selected,

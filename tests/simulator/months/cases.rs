@@ -105,7 +105,7 @@ async fn adopting_several_workloads_gives_each_caveat_once() {
     let mut team =
         Simulation::after(&[cpu_file(&[(ASH, 50), (BIRCH, 50)]), kapr(Verb::Rollout), kapr(Verb::Commit)]).await;
     let text = team.expect(&format!("adopt -f - --yes -o wide {HOLD}"), 0).await;
-    for caveat in ["one replica", "not checked: metrics, startup", "no revision was created"] {
+    for caveat in ["one pod", "not checked: metrics, startup", "no revision was created"] {
         assert_eq!(text.matches(caveat).count(), 1, "{text}");
     }
 }

@@ -169,6 +169,11 @@ impl GroupStats {
 }
 
 impl Measurement {
+    /// The words before a pod's cutoff. The rule for severe harm has higher ones than a step allows.
+    pub(crate) const fn cutoff_label(&self) -> &'static str {
+        if self.severe { "severe above" } else { "allowed" }
+    }
+
     /// The containers in which the resize has caused OOM kills.
     pub(crate) fn oom_containers(&self) -> BTreeSet<Box<str>> {
         self.pods.iter().filter_map(|pod| Some(pod.oom_kills.as_ref()?.container.clone())).collect()

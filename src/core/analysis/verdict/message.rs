@@ -43,7 +43,7 @@ fn values<'a>(measurement: &Measurement, pods: impl Iterator<Item = &'a PodMeasu
         match (&pod.oom_kills, pod.cutoff) {
             (Some(kills), _) => format!("{name} ({kills})"),
             _ if pod.capped => format!("{name} {value} (uses all of its new limit)"),
-            (None, Some(cutoff)) => format!("{name} {value} (allowed {})", unit.format(cutoff)),
+            (None, Some(cutoff)) => format!("{name} {value} ({} {})", measurement.cutoff_label(), unit.format(cutoff)),
             (None, None) => format!("{name} {value}"),
         }
     };

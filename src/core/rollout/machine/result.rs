@@ -100,6 +100,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         final_check: None,
         contradiction,
         is_in_template: observation.workload.view().is_some_and(|view| view.new_pods_have(&rollout.run.started.target)),
+        has_several_containers: observation.workload.view().is_some_and(|view| view.template.len() > 1),
         has_kept_pods: rollout.has_kept_pods(),
         is_rolling_back: ControlAction::Resume.restores(&rollout.run),
         holds_workload: matches!(conclusion, Conclusion::Stopped(_)) && rollout.run.may_hold_workload(),

@@ -57,6 +57,18 @@ impl ReturnToRun<'_> {
         Ok(SelectedRollback { run: with_current_pods(&run, workload, pods), intent: intent.leaving(added) })
     }
 
+    /// Adds to the error of a repeated rollback the way to undo the last run that stands. A rollback never goes there by
+    /// itself, because CI retries it. `number` is ignored.
+    pub(crate) fn with_earlier_run(&self, error: ControlError) -> ControlError {
+        let is_repeated = matches!(error, ControlError::RolledBack { .. } | ControlError::Undone);
+        let Some(&run) = self.standing.validated.keys().max().filter(|_| is_repeated) else { return error };
+
+        let earlier = self.record.all_runs().into_iter().filter(|one| one.started.run < run && one.leaves_values());
+        let to_run = earlier.map(|one| one.started.run).max().unwrap_or(0);
+        let would_work = ReturnToRun { number: to_run, ..*self }.select().is_ok();
+        if would_work { ControlError::EarlierRunStands { run, to_run } } else { error }
+    }
+
     /// `None` if the pods and the template have what they had then. If they differed, all get the highest amount, because
     /// a lower one may never have been tested.
     fn changed_value(&self, timeline: &ValueTimeline, run: &RunSummary, runs: &[RunSummary]) -> Option<ChangedValue> {
