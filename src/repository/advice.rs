@@ -79,7 +79,9 @@ impl Repository {
         let release_files = lookup.helmfile_values_files(error);
         let unmatched_entries =
             question.as_ref().map(|question| lookup.unmatched_entries(question)).unwrap_or_default();
-        Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries }
+        let advice = Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries };
+        super::placement_log::write(self.renders(), || format!("advise {workload} {advice:?}"));
+        advice
     }
 }
 

@@ -18,6 +18,7 @@ mod kustomize;
 mod lineage;
 mod loops;
 mod new_places;
+mod orders;
 mod own_layer;
 mod owned_scripts;
 mod owner_fields;
