@@ -64,7 +64,7 @@ impl Repository {
             PlacementError::Shared { .. } | PlacementError::Generated { .. } => {
                 lookup.identify().ok().and_then(|selected| missing_setup(&lookup, &selected))
             }
-            PlacementError::NoEffect { is_hard_coded: true, .. } if !lookup.local_charts().is_empty() => {
+            PlacementError::NoEffect { is_hard_coded: true, .. } if !lookup.subject.local_charts().is_empty() => {
                 Some(TEMPLATE_SETUP.to_owned())
             }
             _ => None,
@@ -88,7 +88,7 @@ impl Repository {
 impl Lookup<'_> {
     /// For a release that shares its last values file with other releases.
     fn own_values_file_setup(&self, shared: &str) -> String {
-        let release = self.release_name();
+        let release = self.subject.release_name();
         let stem = shared.rsplit_once('.').map_or(shared, |(stem, _)| stem);
         let own = format!("{stem}-{release}.yaml");
 
@@ -109,11 +109,12 @@ impl Lookup<'_> {
             error,
             PlacementError::SplitValues { .. } | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
         );
-        let (Some(release), Some(container), true) = (&self.live.release, self.desired.keys().next(), is_about_values)
+        let (Some(release), Some(container), true) =
+            (&self.subject.live.release, self.desired.keys().next(), is_about_values)
         else {
             return error;
         };
-        let [chart] = self.local_charts()[..] else { return error };
+        let [chart] = self.subject.local_charts()[..] else { return error };
 
         if !ignores_values(self, chart, &release["config"]) {
             return error;
@@ -147,7 +148,7 @@ impl Lookup<'_> {
         }
 
         let own = self.release_identity(None);
-        let is_installed = entry.name != own.name && self.live.release_names.contains(&entry.name);
+        let is_installed = entry.name != own.name && self.subject.live.release_names.contains(&entry.name);
         let may_be_meant = entry.name == own.name || entry.chart.as_ref().is_none_or(|chart| charts.contains(chart));
         (is_here && may_be_meant && !is_installed).then(|| {
             format!(
@@ -158,19 +159,22 @@ impl Lookup<'_> {
     }
 
     fn why_overlay_is_unmatched(&self, entry: &OverlayEntry) -> Option<String> {
-        if entry.namespace != self.workload.namespace {
+        if entry.namespace != self.subject.workload.namespace {
             return None;
         }
         if !self.is_cluster(entry.cluster.as_ref()) {
             return Some(self.of_other_cluster(&entry.path));
         }
 
-        let is_own = entry.workload == self.workload.to_string();
+        let is_own = entry.workload == self.subject.workload.to_string();
         is_own.then(|| format!("the entry for {} in {CONFIG_FILE} does not lead to {}", entry.path, entry.workload))
     }
 
     fn of_other_cluster(&self, subject: &str) -> String {
-        format!("the entry for {subject} in {CONFIG_FILE} is for another cluster than this one ({})", self.live.cluster)
+        format!(
+            "the entry for {subject} in {CONFIG_FILE} is for another cluster than this one ({})",
+            self.subject.live.cluster
+        )
     }
 }
 

@@ -134,7 +134,7 @@ impl Repository {
     /// Equal for the workloads that one run of kustomize renders.
     fn kustomization(&self, request: &Request, options: &PlacementOptions) -> Option<String> {
         let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
-        let definitions = lookup.definitions();
+        let definitions = lookup.subject.definitions();
         // The selection would render a chart here, one after the other.
         if definitions.is_empty() || request.live.release_name().is_some() {
             return None;

@@ -66,13 +66,16 @@ impl DeployMethod {
 
     /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
     pub(super) fn of(lookup: &Lookup<'_>, selected: &Source, leaf: &Build) -> Self {
-        let live = lookup.live;
+        let live = lookup.subject.live;
         if ManagedBy::of(&live.workload["metadata"]).is_some_and(ManagedBy::syncs_git) {
             // Use the first Argo CD or Flux object that names revisions: those in the cluster, then those declared in
             // the repository, innermost first.
             let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
-            let mut revisions =
-                live.owners.iter().chain(declared).map(|owner| lookup.catalog.source_resolver.synced_revisions(owner));
+            let mut revisions = live
+                .owners
+                .iter()
+                .chain(declared)
+                .map(|owner| lookup.subject.catalog.source_resolver.synced_revisions(owner));
             return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
         }
         // kubectl and helm would omit the patches and substitutions of the Argo CD or Flux object.
@@ -97,7 +100,7 @@ impl DeployMethod {
             {
                 Self::HelmUpgrade {
                     release: release.to_owned(),
-                    namespace: live.release_namespace().unwrap_or(&lookup.workload.namespace).to_owned(),
+                    namespace: live.release_namespace().unwrap_or(&lookup.subject.workload.namespace).to_owned(),
                     chart: chart.clone(),
                     values_files: files.clone(),
                 }
@@ -111,7 +114,7 @@ impl DeployMethod {
 /// merge with the old spec first. That check then waits for the held workload, and the new spec waits for the check.
 pub(super) fn health_check(lookup: &Lookup<'_>, selected: &Source, changed: &BTreeSet<String>) -> Option<Duration> {
     let stages = selected.resolved.parents.iter();
-    let declared = stages.filter(|stage| !lookup.catalog.inputs(&stage.build).files.is_disjoint(changed));
+    let declared = stages.filter(|stage| !lookup.subject.catalog.inputs(&stage.build).files.is_disjoint(changed));
     declared.filter_map(|stage| health_check_timeout(&stage.owner)).max()
 }
 

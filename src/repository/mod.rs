@@ -74,6 +74,7 @@ pub use self::saved::NamedBy;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
+use crate::repository::discovery::subject::Subject;
 
 /// A work tree with the edits planned so far. Its methods block while renderers run.
 #[derive(Debug)]
@@ -189,7 +190,8 @@ impl Repository {
         desired: &'a ContainerResources,
         options: &'a PlacementOptions,
     ) -> Lookup<'a> {
-        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options, forecast: None }
+        let subject = Subject { catalog: &self.catalog, workload, live };
+        Lookup { subject, snapshot: self.snapshot(), desired, options, forecast: None }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {

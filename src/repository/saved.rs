@@ -96,7 +96,7 @@ impl Lookup<'_> {
         }
 
         let config = self.config()?;
-        let own = config.find_entry(&ChartEntry::key(self.workload, self.live));
+        let own = config.find_entry(&ChartEntry::key(self.subject.workload, self.subject.live));
         if self.has_flags() {
             let mut options = self.options.clone();
             if let Some(own) = own.filter(|own| options.values_file.as_ref() == Some(&own.values_file)) {
@@ -131,10 +131,12 @@ impl Lookup<'_> {
 
     fn with_overlays(&self, mut options: PlacementOptions, config: &RepositoryConfig) -> PlacementOptions {
         let mut entries = config.overlays.iter().collect::<Vec<_>>();
-        entries.retain(|entry| entry.namespace == self.workload.namespace && self.is_cluster(entry.cluster.as_ref()));
+        entries.retain(|entry| {
+            entry.namespace == self.subject.workload.namespace && self.is_cluster(entry.cluster.as_ref())
+        });
         entries.sort_by_key(|entry| entry.cluster.is_none());
 
-        let own = entries.iter().find(|entry| entry.workload == self.workload.to_string());
+        let own = entries.iter().find(|entry| entry.workload == self.subject.workload.to_string());
         // One environment of a helmfile may need a file too.
         if options.declared_release().is_none() && options.values_file.is_none() {
             options.file = own.map(|entry| entry.file());
@@ -147,8 +149,8 @@ impl Lookup<'_> {
     fn has_flags(&self) -> bool {
         let is_only_for_helmfiles =
             self.options.declared_environment().is_some() && self.options.named_file().is_none();
-        let is_exempt = is_only_for_helmfiles && self.helmfile_releases().is_empty()
-            || self.options.other_releases.as_ref().is_some_and(|others| others.contains(self.workload));
+        let is_exempt = is_only_for_helmfiles && self.subject.helmfile_releases().is_empty()
+            || self.options.other_releases.as_ref().is_some_and(|others| others.contains(self.subject.workload));
         self.options.names_source() && !is_exempt
     }
 
@@ -179,10 +181,12 @@ impl Lookup<'_> {
         }
         // Unlike the name of an Application, a label or a render identifies a release only within its namespace.
         let has_namespace = entry.namespace.is_some();
-        match self.live.release_key() {
+        match self.subject.live.release_key() {
             Some(name) if name == entry.name => true,
             Some(_) => {
-                has_namespace && !self.live.is_installed_by_helm() && self.live.release_label() == Some(&entry.name)
+                has_namespace
+                    && !self.subject.live.is_installed_by_helm()
+                    && self.subject.live.release_label() == Some(&entry.name)
             }
             None => has_namespace && self.is_rendered_by(&self.declared_build(&entry.declared())),
         }
@@ -190,11 +194,11 @@ impl Lookup<'_> {
 
     /// The most specific entry whose environment has the workload's release.
     fn helmfile_entry<'c>(&self, config: &'c RepositoryConfig) -> Result<Option<&'c HelmfileEntry>, PlacementError> {
-        let releases = self.helmfile_releases();
+        let releases = self.subject.helmfile_releases();
         let mut entries = config.helmfiles.iter().filter(|_| !releases.is_empty()).collect::<Vec<_>>();
         entries.retain(|entry| self.is_cluster(entry.cluster.as_ref()) && self.is_namespace(entry.namespace.as_ref()));
 
-        let all = &self.catalog.helmfiles.releases;
+        let all = &self.subject.catalog.helmfiles.releases;
         if let Some(entry) =
             entries.iter().find(|entry| all.iter().all(|one| one.environment.name != entry.environment))
         {
@@ -212,18 +216,20 @@ impl Lookup<'_> {
     }
 
     pub(super) fn is_cluster(&self, cluster: Option<&String>) -> bool {
-        cluster.is_none_or(|cluster| *cluster == self.live.cluster || self.live.workload["metadata"]["uid"] == *cluster)
+        cluster.is_none_or(|cluster| {
+            *cluster == self.subject.live.cluster || self.subject.live.workload["metadata"]["uid"] == *cluster
+        })
     }
 
     fn is_namespace(&self, namespace: Option<&String>) -> bool {
-        namespace.is_none_or(|namespace| namespace == self.release_namespace())
+        namespace.is_none_or(|namespace| namespace == self.subject.release_namespace())
     }
 
     /// The text of `.kapr.yaml` with the flags that have led to this source. `None` if it has them already.
     pub(super) fn config_with_flags(&self, source: &Pipeline) -> Result<Option<String>, PlacementError> {
         let earlier = self.config()?;
         let mut config = earlier.clone();
-        let key = ChartEntry::key(self.workload, self.live);
+        let key = ChartEntry::key(self.subject.workload, self.subject.live);
 
         let release = self.entry_for(source, &earlier);
         if let Some(release) = &release {
@@ -253,7 +259,7 @@ impl Lookup<'_> {
             config.overlays.push(entry);
         }
 
-        let layout = self.catalog.layout_near(self.options.values_file.as_deref().unwrap_or(CONFIG_FILE));
+        let layout = self.subject.catalog.layout_near(self.options.values_file.as_deref().unwrap_or(CONFIG_FILE));
         if config == earlier {
             return Ok(None);
         }
@@ -274,9 +280,9 @@ impl Lookup<'_> {
         let named = named?;
         let needs_flag = found.is_none_or(|found| named.doubts.is_empty() && !found.doubts.is_empty());
         needs_flag.then(|| OverlayEntry {
-            namespace: self.workload.namespace.clone(),
-            workload: self.workload.to_string(),
-            cluster: Some(self.live.cluster.clone()),
+            namespace: self.subject.workload.namespace.clone(),
+            workload: self.subject.workload.to_string(),
+            cluster: Some(self.subject.live.cluster.clone()),
             path: if path.is_empty() { ".".to_owned() } else { path.clone() },
         })
     }
@@ -300,7 +306,8 @@ impl Lookup<'_> {
         let is_whole_source =
             matches!(source.root, Build::Helm(HelmBuild { uses_release_values: true, helmfile: None, .. }))
                 && self.release_entry(config).is_none_or(|known| *known == entry);
-        (is_whole_source && self.options.values_paths.is_empty() && self.live.release_key().is_some()).then_some(entry)
+        (is_whole_source && self.options.values_paths.is_empty() && self.subject.live.release_key().is_some())
+            .then_some(entry)
     }
 
     /// An entry that only identifies the release. An Application may deploy to several namespaces.
@@ -308,13 +315,13 @@ impl Lookup<'_> {
         let rendered_name = if let Some(Build::Helm(helm)) = source.map(|source| &source.root) {
             &helm.release_name
         } else {
-            &self.workload.name
+            &self.subject.workload.name
         };
-        let is_application = self.live.owner().is_some() && !self.live.is_installed_by_helm();
+        let is_application = self.subject.live.owner().is_some() && !self.subject.live.is_installed_by_helm();
         ReleaseEntry {
-            name: self.live.release_key().unwrap_or_else(|| rendered_name.clone()),
-            namespace: (!is_application).then(|| self.release_namespace().to_owned()),
-            cluster: Some(self.live.cluster.clone()),
+            name: self.subject.live.release_key().unwrap_or_else(|| rendered_name.clone()),
+            namespace: (!is_application).then(|| self.subject.release_namespace().to_owned()),
+            cluster: Some(self.subject.live.cluster.clone()),
             chart: None,
             values_files: Vec::new(),
         }
@@ -327,13 +334,16 @@ impl Lookup<'_> {
         }
 
         // If `helmfile --namespace` chooses the namespace, one cluster may have several environments.
-        let is_fixed =
-            self.helmfile_releases().iter().all(|release| release.namespace() == Some(self.release_namespace()));
+        let is_fixed = self
+            .subject
+            .helmfile_releases()
+            .iter()
+            .all(|release| release.namespace() == Some(self.subject.release_namespace()));
         config.helmfiles.retain(|entry| Some(entry) != known.as_ref() || entry.cluster.is_none());
         config.helmfiles.push(HelmfileEntry {
             environment: environment.to_owned(),
-            namespace: (!is_fixed).then(|| self.release_namespace().to_owned()),
-            cluster: Some(self.live.cluster.clone()),
+            namespace: (!is_fixed).then(|| self.subject.release_namespace().to_owned()),
+            cluster: Some(self.subject.live.cluster.clone()),
         });
         Ok(())
     }

@@ -34,7 +34,7 @@ impl UnrenderedChart<'_> {
         let mut changed = json::differences(before, self.values);
         changed.retain(|path| is_about_resources(path));
         // A subchart sees only these values.
-        if let Some(subchart) = self.lookup.live.subchart() {
+        if let Some(subchart) = self.lookup.subject.live.subchart() {
             changed.retain(|path| [subchart, "global"].iter().any(|scope| path.starts_with(&[json::key(scope)])));
         }
 

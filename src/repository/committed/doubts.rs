@@ -49,7 +49,8 @@ impl CommitFiles {
     /// The parts of a source that kapr has not read or run.
     pub(crate) fn unchecked_parts(&self, query: &SourceQuery, head: &Rendition) -> Vec<String> {
         let unread = head.leaf.unread_reason().map(|reason| format!("{reason}; it may override the values"));
-        let plugin = self.lookup(query, &head.values).path_behind_plugin(&head.leaf).map(|path| plugin_note(&path));
+        let plugin =
+            self.lookup(query, &head.values).subject.path_behind_plugin(&head.leaf).map(|path| plugin_note(&path));
         unread.into_iter().chain(plugin).map(|part| format!("not checked: {part}")).collect()
     }
 

@@ -14,7 +14,10 @@ impl CommitFiles {
         let live_values = query.live_values();
         let lookup = self.lookup(query, &live_values);
         let is_declared = query.options.names_chart();
-        if is_declared || query.live.release_name().is_some() || !lookup.owned_pipelines().is_empty() {
+        if is_declared
+            || query.live.release_name().is_some()
+            || !lookup.subject.chain().pipelines(lookup.snapshot).is_empty()
+        {
             return false;
         }
 
@@ -29,13 +32,14 @@ impl CommitFiles {
         let live_values = query.live_values();
         let lookup = self.lookup(query, &live_values);
         let inputs = self.catalog.inputs(&lookup.identify().ok()?.resolved.leaf).files.clone();
-        let manifests = &lookup.definitions().into_iter().map(str::to_owned).collect::<BTreeSet<_>>() & &inputs;
+        let manifests = &lookup.subject.definitions().into_iter().map(str::to_owned).collect::<BTreeSet<_>>() & &inputs;
         Some(if manifests.is_empty() { inputs } else { manifests })
     }
 
     /// A release whose values come from `--set` has no source, but a deploy of its chart may still reach it.
     pub(crate) fn has_chart_of(&self, query: &SourceQuery) -> bool {
-        query.live.release_name().is_some() && !self.lookup(query, &query.live_values()).local_charts().is_empty()
+        query.live.release_name().is_some()
+            && !self.lookup(query, &query.live_values()).subject.local_charts().is_empty()
     }
 }
 

@@ -55,6 +55,7 @@ use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::identify::Source;
 
 /// The files of one commit. Its methods block while renderers run.
@@ -138,7 +139,8 @@ impl CommitFiles {
 
     fn lookup<'a>(&'a self, query: &'a SourceQuery, desired: &'a ContainerResources) -> Lookup<'a> {
         let SourceQuery { workload, live, options } = query;
-        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options, forecast: None }
+        let subject = Subject { catalog: &self.catalog, workload, live };
+        Lookup { subject, snapshot: self.snapshot(), desired, options, forecast: None }
     }
 
     /// The source that flags or `.kapr.yaml` name for the workload in its cluster.
@@ -179,7 +181,11 @@ impl CommitFiles {
         let lookup = self.lookup(query, &live_values);
         let Some(earlier) = earlier else { return self.render(lookup, lookup.identify()?, None) };
         let live = self.without_earlier_files(&query.live, earlier);
-        let lookup = Lookup { live: &live, options: &earlier.source.options, ..lookup };
+        let lookup = Lookup {
+            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
+            options: &earlier.source.options,
+            ..lookup
+        };
         let rendition = self.render(lookup, lookup.follow(&earlier.source)?, Some(earlier))?;
         let workload = query.workload.clone();
         if let Some(file) = rendition.malformed.difference(&earlier.malformed).next() {
@@ -208,7 +214,11 @@ impl CommitFiles {
         let live = self.without_earlier_files(&query.live, &earlier);
         let live_values = query.live_values();
         let snapshot = Snapshot { edits, ..self.snapshot() };
-        let lookup = Lookup { live: &live, snapshot, ..self.lookup(query, &live_values) };
+        let lookup = Lookup {
+            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
+            snapshot,
+            ..self.lookup(query, &live_values)
+        };
         self.render(lookup, lookup.follow(&earlier.source)?, Some(&earlier)).map(drop)
     }
 
@@ -223,7 +233,11 @@ impl CommitFiles {
             earlier.map_or_else(|| query.live.clone(), |earlier| self.without_earlier_files(&query.live, earlier));
         let live_values = query.live_values();
         let options = earlier.map_or(&query.options, |earlier| &earlier.source.options);
-        let lookup = Lookup { live: &live, options, ..self.lookup(query, &live_values) };
+        let lookup = Lookup {
+            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
+            options,
+            ..self.lookup(query, &live_values)
+        };
         let pipeline = |build| match live.owner() {
             Some(release) if release.kind == OwnerKind::HelmRelease => Pipeline::of(build).then(release, 0),
             _ => Pipeline::of(build),
@@ -269,13 +283,13 @@ impl CommitFiles {
     ) -> Result<Rendition, PlacementError> {
         let options = selected.options.clone();
         let lookup = Lookup { options: &options, ..lookup };
-        let unreadable = |reason| PlacementError::Unrenderable { workload: lookup.workload.clone(), reason };
-        if self.has_uncertain_default(lookup.live, &selected) {
+        let unreadable = |reason| PlacementError::Unrenderable { workload: lookup.subject.workload.clone(), reason };
+        if self.has_uncertain_default(lookup.subject.live, &selected) {
             return Err(unreadable("the cluster may override the default of a variable in its resources".to_owned()));
         }
-        let release = lookup.live.release.as_ref();
+        let release = lookup.subject.live.release.as_ref();
         self.catalog.renderer.take_transient_failure();
-        let leaf = narrow(&self.catalog, &selected.resolved.leaf, &lookup.definitions());
+        let leaf = narrow(&self.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
         let output = self.catalog.renderer.render(lookup.snapshot, &leaf, release);
         if let Some(reason) = self.catalog.renderer.take_transient_failure() {
             return Err(unreadable(reason));
@@ -304,7 +318,7 @@ impl CommitFiles {
         };
         Ok(Rendition {
             values: content.values(lookup.desired),
-            autoscalers: self.autoscalers(lookup.workload, &leaf, &output),
+            autoscalers: self.autoscalers(lookup.subject.workload, &leaf, &output),
             incomplete_reason,
             source: Arc::new(selected),
             candidates: lookup.ownerless_candidates(),

@@ -52,11 +52,11 @@ pub(super) struct Destination {
 impl Destination {
     /// Where the workload runs. Without a sign of its environment, it is assumed to be in production.
     pub(super) fn own(lookup: &Lookup<'_>, selected: &Source, file: &str) -> Self {
-        let (live, namespace) = (lookup.live, &lookup.workload.namespace);
+        let (live, namespace) = (lookup.subject.live, &lookup.subject.workload.namespace);
         let names = [
             namespace,
             file,
-            &lookup.workload.name,
+            &lookup.subject.workload.name,
             &selected.pipeline.label(),
             live.context.as_deref().unwrap_or_default(),
         ];
@@ -68,8 +68,11 @@ impl Destination {
         // A flag does not change the namespace of a manifest that has one.
         let has_namespace = !is_helm && selected.rendered.as_ref().and_then(json::namespace).is_some();
         // The manifest of an owner is not applied in the workload's namespace.
-        let declares_owner =
-            selected.resolved.parents.iter().any(|stage| lookup.catalog.inputs(&stage.build).files.contains(file));
+        let declares_owner = selected
+            .resolved
+            .parents
+            .iter()
+            .any(|stage| lookup.subject.catalog.inputs(&stage.build).files.contains(file));
         let is_pinned = has_namespace || declares_owner;
         Self {
             namespace: (!is_pinned).then(|| live.release_namespace().unwrap_or(namespace).to_owned()),

@@ -111,8 +111,9 @@ impl Consumers {
         let names = edited.names();
         let mut uses = Vec::new();
         // The text of a helmfile has only what is not rendered.
-        let is_rendered =
-            |file: &String| edited.own_inputs.contains(file) && !lookup.catalog.helmfiles.state_files.contains(file);
+        let is_rendered = |file: &String| {
+            edited.own_inputs.contains(file) && !lookup.subject.catalog.helmfiles.state_files.contains(file)
+        };
         for text in self.texts.iter().filter(|text| text.file != file && !is_rendered(&text.file)) {
             for statement in text.statements(&names) {
                 uses.extend(edited.usage(text, &statement).map(|(usage, destination)| {
@@ -176,7 +177,7 @@ struct EditedFile<'a> {
 
 impl<'a> EditedFile<'a> {
     fn new(lookup: &'a Lookup<'a>, selected: &'a Source, file: &str, differs: &'a dyn Fn(&Build) -> EditReach) -> Self {
-        let (catalog, files) = (lookup.catalog, lookup.snapshot.files);
+        let (catalog, files) = (lookup.subject.catalog, lookup.snapshot.files);
         let mut routes = vec![(file.to_owned(), Route::File)];
         routes.extend(files.links_to(file).into_iter().map(|link| (link.to_owned(), Route::File)));
         let own_kustomization = files.kustomization(folder(file)).filter(|kustomization| kustomization == file);
@@ -307,7 +308,7 @@ impl<'a> EditedFile<'a> {
     /// The commands that send this workload's Helmfile environment to a cluster or namespace of their choice.
     fn helmfile_deployments(&self, text: &Text) -> Vec<(Consumer, Option<Destination>)> {
         let Some(own) = self.selected.resolved.leaf.helmfile().map(|id| &id.environment) else { return Vec::new() };
-        let catalog = self.lookup.catalog;
+        let catalog = self.lookup.subject.catalog;
         let helmfiles =
             catalog.helmfiles.state_files.iter().filter_map(|file| catalog.files.text(file)).collect::<Vec<_>>();
         let deployment = |command: helmfile::Command| {

@@ -7,33 +7,51 @@
 use serde_json::Value;
 
 use super::application_set::OTHER_CLUSTER;
-use super::catalog::DeclaredOwner;
-use super::lookup::Lookup;
+use super::catalog::{Catalog, DeclaredOwner};
 use super::pipeline::Pipeline;
-use crate::repository::live::{GitOpsOwner, OwnerKind};
+use crate::repository::files::Snapshot;
+use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::prefer::prefer;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 
 /// The source index of a `HelmRelease`, which has only one source.
 pub(crate) const HELM_RELEASE_SOURCE: usize = 0;
 
-impl<'a> Lookup<'a> {
+/// The live owners of a workload, innermost first, beside the owners that the repository declares.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnerChain<'a> {
+    pub catalog: &'a Catalog,
+    pub live: &'a LiveSource,
+}
+
+impl<'a> OwnerChain<'a> {
+    /// The pipelines that end in the workload's own owner.
+    pub(crate) fn pipelines(&self, snapshot: Snapshot<'_>) -> Vec<Pipeline> {
+        self.live.owner().map(|owner| self.owned_by(&owner, snapshot)).unwrap_or_default()
+    }
+
     /// The pipelines that end in this owner.
-    pub(crate) fn owned_by(&self, owner: &GitOpsOwner) -> Vec<Pipeline> {
-        self.owned_by_ancestor(owner, &[])
+    pub(crate) fn owned_by(&self, owner: &GitOpsOwner, snapshot: Snapshot<'_>) -> Vec<Pipeline> {
+        self.owned_by_ancestor(owner, &[], snapshot)
     }
 
     /// Like `owned_by`, for an owner that deploys the `HelmRelease`s in `descendants`. They are not visited again,
     /// because a release can deploy its own `HelmRelease`.
-    fn owned_by_ancestor(&self, owner: &GitOpsOwner, descendants: &[&GitOpsOwner]) -> Vec<Pipeline> {
+    fn owned_by_ancestor(
+        &self,
+        owner: &GitOpsOwner,
+        descendants: &[&GitOpsOwner],
+        snapshot: Snapshot<'_>,
+    ) -> Vec<Pipeline> {
         let live = self.live.object_in_chain(owner);
         if owner.kind == OwnerKind::HelmRelease {
             let visited = [descendants, &[owner]].concat();
             let parent =
                 live.and_then(GitOpsOwner::owner_of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
-            let mut parents = parent.map(|parent| self.owned_by_ancestor(&parent, &visited)).unwrap_or_default();
+            let mut parents =
+                parent.map(|parent| self.owned_by_ancestor(&parent, &visited, snapshot)).unwrap_or_default();
             if parents.is_empty() {
-                parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
+                parents = self.catalog.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
             }
             return parents.iter().map(|parent| parent.then(owner.clone(), HELM_RELEASE_SOURCE)).collect();
         }
@@ -46,7 +64,7 @@ impl<'a> Lookup<'a> {
         let live_builds = self.live_builds(live);
         declared.retain(|one| live_builds.iter().any(|build| reads_same_files(build, &one.leaf)));
         if prefer(&mut declared, |one| self.descends_from_live_root(&one.pipeline)) {
-            return declared.into_iter().map(|one| self.as_this_cluster_deploys(one)).collect();
+            return declared.into_iter().map(|one| self.as_this_cluster_deploys(one, snapshot)).collect();
         }
 
         declared.retain(|one| !self.has_another_parent(&one.pipeline));
@@ -63,17 +81,17 @@ impl<'a> Lookup<'a> {
     }
 
     /// If the parents of several clusters deploy one declaration, the pipeline starts at the parent of this cluster.
-    fn as_this_cluster_deploys(&self, declared: &DeclaredOwner) -> Pipeline {
+    fn as_this_cluster_deploys(&self, declared: &DeclaredOwner, snapshot: Snapshot<'_>) -> Pipeline {
         let mut own = declared.forks.iter().filter(|fork| self.follows_live_chain(&fork.pipeline)).collect::<Vec<_>>();
         prefer(&mut own, |fork| self.descends_from_live_root(&fork.pipeline));
         match own[..] {
-            [fork] if self.renders_completely(&fork.pipeline) => fork.pipeline.clone(),
+            [fork] if self.renders_completely(&fork.pipeline, snapshot) => fork.pipeline.clone(),
             _ => declared.pipeline.clone(),
         }
     }
 
-    fn renders_completely(&self, pipeline: &Pipeline) -> bool {
-        pipeline.resolve(self.catalog, self.snapshot).is_ok_and(|resolved| resolved.incomplete_reason().is_none())
+    fn renders_completely(&self, pipeline: &Pipeline, snapshot: Snapshot<'_>) -> bool {
+        pipeline.resolve(self.catalog, snapshot).is_ok_and(|resolved| resolved.incomplete_reason().is_none())
     }
 
     /// Whether the live parents lead to the first build of a pipeline.
@@ -135,7 +153,7 @@ impl<'a> Lookup<'a> {
     }
 
     fn live_builds(&self, owner: &Value) -> Vec<Build> {
-        self.catalog.source_resolver.builds(self.snapshot.files, owner, &[]).into_iter().flatten().collect()
+        self.catalog.source_resolver.builds(&self.catalog.files, owner, &[]).into_iter().flatten().collect()
     }
 }
 

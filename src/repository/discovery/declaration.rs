@@ -59,7 +59,7 @@ impl Lookup<'_> {
 
     /// Whether a file is the last one of the declaration, or an Application's optional last one, and is yet to be created.
     pub(crate) fn creates(&self, helm: &HelmBuild, file: &String) -> bool {
-        let mut sources = self.live.owners.iter().flat_map(application_sources);
+        let mut sources = self.subject.live.owners.iter().flat_map(application_sources);
         let is_optional = sources.any(|source| source["helm"]["ignoreMissingValueFiles"] == true);
         (self.declares(helm) || is_optional) && helm.files.last() == Some(file) && self.snapshot.files.may_create(file)
     }
@@ -73,16 +73,20 @@ impl Lookup<'_> {
 
     pub(crate) fn is_rendered_by(&self, helm: &HelmBuild) -> bool {
         let unedited = Snapshot { edits: &Edits::new(), ..self.snapshot };
-        let output = self.catalog.renderer.render(unedited, &Build::Helm(helm.clone()), self.live.release.as_ref());
-        self.workload_index(&output.objects).is_some()
+        let output = self.subject.catalog.renderer.render(
+            unedited,
+            &Build::Helm(helm.clone()),
+            self.subject.live.release.as_ref(),
+        );
+        self.subject.workload_index(&output.objects).is_some()
     }
 
     /// Never empty. They all read the same files.
     pub(crate) fn possible_builds(&self, declared: &DeclaredRelease) -> Vec<HelmBuild> {
         let last_file = declared.values_files.last().map_or("", String::as_str);
         let helm = HelmBuild {
-            chart: declared.chart_source().unwrap_or_else(|| self.chart_reading(last_file)),
-            namespace: self.release_namespace().to_owned(),
+            chart: declared.chart_source().unwrap_or_else(|| self.subject.chart_reading(last_file)),
+            namespace: self.subject.release_namespace().to_owned(),
             uses_release_values: true,
             files: declared.values_files.clone(),
             ..HelmBuild::default()
@@ -93,16 +97,16 @@ impl Lookup<'_> {
 
     /// Only Helm itself records the name. Argo CD uses that of the Application, unless `releaseName` is set.
     fn possible_release_names(&self, declared: &DeclaredRelease) -> Vec<String> {
-        let recorded = self.live.release_name().filter(|_| self.live.is_installed_by_helm());
-        let known = self.live.release_key();
+        let recorded = self.subject.live.release_name().filter(|_| self.subject.live.is_installed_by_helm());
+        let known = self.subject.live.release_key();
         if let Some(name) = recorded.or(declared.name.as_deref().filter(|_| known.is_none())) {
             return vec![name.to_owned()];
         }
 
-        let workload = self.workload.name.as_str();
+        let workload = self.subject.workload.name.as_str();
         let chart = declared.chart.as_deref().map(base_name).filter(|name| *name != ".");
         let prefixes = workload.match_indices('-').map(|(end, _)| &workload[..end]).chain([workload]);
-        let guessed = self.live.release_label().into_iter().chain(chart).chain(prefixes);
+        let guessed = self.subject.live.release_label().into_iter().chain(chart).chain(prefixes);
         known.into_iter().chain(guessed.map(str::to_owned)).collect()
     }
 }

@@ -28,6 +28,16 @@ impl Catalog {
         self.owners.iter().filter(|owner| is_manifest && deploys(&owner.leaf, root)).collect()
     }
 
+    /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
+    pub(crate) fn pipelines_deploying(&self, files: &BTreeSet<&str>) -> Vec<Pipeline> {
+        let owners =
+            self.owners.iter().filter(|owner| files.iter().any(|file| owner.leaf_reads(file))).collect::<Vec<_>>();
+        let roots = files.iter().flat_map(|file| self.roots(file)).collect::<BTreeSet<_>>();
+        let roots = roots.iter().filter(|root| !owners.iter().any(|owner| owner.leaf_reads(root)));
+        let bare = roots.map(|root| Pipeline::of(Build::of_file(root)));
+        owners.iter().map(|owner| owner.pipeline.clone()).chain(bare).collect()
+    }
+
     /// The owners that deploy the last owner of a pipeline.
     pub(super) fn parents(&self, pipeline: &Pipeline) -> Vec<&DeclaredOwner> {
         if pipeline.hops.len() == 1 {

@@ -25,7 +25,7 @@ pub(super) fn locations(
     rendered: &Value,
     container: &str,
 ) -> Vec<EditLocation> {
-    let Ok(Some(block)) = lookup.resources_path(rendered, container) else { return Vec::new() };
+    let Ok(Some(block)) = lookup.subject.resources_path(rendered, container) else { return Vec::new() };
     let mut locations = Vec::new();
     for document in documents {
         locations.extend(in_json_patch(document, &block, Shape::Resources));
@@ -61,8 +61,8 @@ impl Risks {
         Verifier { lookup, selected, .. }: &Verifier<'_>,
         changes: &[InjectedChange],
     ) -> Result<(), PlacementError> {
-        let Some(operated) = &lookup.live.operated else { return Ok(()) };
-        let live = &lookup.live.workload;
+        let Some(operated) = &lookup.subject.live.operated else { return Ok(()) };
+        let live = &lookup.subject.live.workload;
         if !live["spec"].is_object() {
             self.doubts.add(Doubt::UnreadableOwner { owner: operated.owner.to_string() });
         }

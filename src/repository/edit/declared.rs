@@ -51,7 +51,7 @@ impl Verifier<'_> {
         let lookup = &self.lookup;
         let mut entries = lookup.config().unwrap_or_default().releases;
         entries.retain(|entry| {
-            let is_elsewhere = lookup.live.knows_cluster() && !lookup.is_cluster(entry.cluster.as_ref());
+            let is_elsewhere = lookup.subject.live.knows_cluster() && !lookup.is_cluster(entry.cluster.as_ref());
             is_elsewhere || !lookup.is_release(entry)
         });
         entries

@@ -76,15 +76,15 @@ impl SourceDocument {
 /// The documents of each input file that contains one of `keywords`, highest precedence first. Skips Helm builds.
 pub(super) fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
-    let files =
-        manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
+    let files = manifests
+        .flat_map(|build| lookup.subject.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
     let mut collected = Vec::new();
     for file in files
         .filter(|file| lookup.snapshot.files.is_manifest(file) && lookup.snapshot.files.link_target(file).is_none())
     {
         let text = lookup.snapshot.masked_text(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
-            collected.extend(lookup.catalog.parsed_files.documents(&file, &text).into_iter().rev());
+            collected.extend(lookup.subject.catalog.parsed_files.documents(&file, &text).into_iter().rev());
         }
     }
     collected
@@ -155,7 +155,7 @@ impl<'a> Addressees<'a> {
         let defined_name = names.max_by_key(|name| name.len()).unwrap_or_default();
 
         let mut targets = BTreeMap::<_, Vec<_>>::new();
-        for file in &lookup.catalog.inputs(build).kustomizations {
+        for file in &lookup.subject.catalog.inputs(build).kustomizations {
             let text = lookup.snapshot.masked_text(file);
             if !text.contains("patches") {
                 continue;
@@ -214,7 +214,8 @@ pub(super) fn reaches_only(
         return true;
     }
 
-    let in_file = lookup.catalog.parsed_files.documents(&location.file, &lookup.snapshot.masked_text(&location.file));
+    let in_file =
+        lookup.subject.catalog.parsed_files.documents(&location.file, &lookup.snapshot.masked_text(&location.file));
     let enclosing = in_file.iter().filter(|document| location.path.starts_with(&document.path));
     let Some(document) = enclosing.max_by_key(|document| document.path.len()) else { return false };
     let addressees = Addressees::of(lookup, build, &documents, workload);

@@ -40,7 +40,7 @@ pub(super) fn about_source(
     // Plugins are never run, so only equal resources show that one leaves them alone. The source of a take-out has the
     // values of its branch.
     let is_reproduced = lookup.options.take_out.is_some() || has_live_resources(lookup, current, lookup.desired);
-    let path = lookup.path_behind_plugin(&source.resolved.leaf);
+    let path = lookup.subject.path_behind_plugin(&source.resolved.leaf);
     let path = path.filter(|_| !is_reproduced && !lookup.had_live_resources(source));
     doubts.with(path.map(|path| Doubt::PluginChangesResources { path }))
 }
@@ -79,14 +79,15 @@ pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &
 
 /// Whether a container has resources in the cluster, and none in the source.
 fn has_unknown_defaults(lookup: &Lookup<'_>, current: &ContainerResources) -> bool {
-    let is_set = |name| json::container_resources(&lookup.live.workload, name).is_some_and(|live| !live.is_empty());
+    let is_set =
+        |name| json::container_resources(&lookup.subject.live.workload, name).is_some_and(|live| !live.is_empty());
     current.iter().any(|(name, values)| values.is_empty() && is_set(name.as_str()))
 }
 
 /// Whether each amount of the source is the live or the desired one.
 fn has_live_resources(lookup: &Lookup<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
     current.iter().all(|(name, current)| {
-        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
+        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
         let goal = live.overlaid(&desired[name]);
         ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
     })

@@ -12,6 +12,7 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, Snapshot, base_name, child, default_values, folder, is_kustomization, join};
 use crate::repository::json;
 use crate::repository::json::JsonPath;
@@ -75,10 +76,11 @@ impl Verifier<'_> {
                 unrendered_reason: Some(owner.leaf.label()),
                 ..Affected::certainly(file, owner.pipeline.label())
             }));
-            let parents = self.lookup.foreign_parents(&self.selected.pipeline);
+            let parents = self.lookup.subject.chain().foreign_parents(&self.selected.pipeline);
             affected.extend(parents.iter().map(|parent| Affected::certainly(file, parent.pipeline.label())));
             let declared = self.declared_readers(file).into_iter().map(|owner| {
-                let is_copy = self.lookup.catalog.is_parked_copy(&owner.pipeline, &self.selected.pipeline, new_tree);
+                let is_copy =
+                    self.lookup.subject.catalog.is_parked_copy(&owner.pipeline, &self.selected.pipeline, new_tree);
                 let usage = if is_copy { InUse::Unlikely } else { InUse::Yes };
                 (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), usage, owner.pipeline.clone())
             });
@@ -97,7 +99,7 @@ impl Verifier<'_> {
                     Pipeline::of(Build::Helm(release.build(
                         self.lookup.snapshot,
                         release.name(),
-                        &self.lookup.workload.namespace,
+                        &self.lookup.subject.workload.namespace,
                     ))),
                 )
             });
@@ -129,7 +131,7 @@ impl Verifier<'_> {
         new_tree: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> BTreeSet<String> {
-        let catalog = self.lookup.catalog;
+        let catalog = self.lookup.subject.catalog;
         let render = |tree| {
             let leaf = pipeline.resolve(catalog, tree).ok()?.leaf;
             Some(catalog.renderer.render(tree, &narrow(catalog, &leaf, edited), None))
@@ -150,6 +152,7 @@ impl Verifier<'_> {
         let ours = &self.selected.pipeline;
         let others = self
             .lookup
+            .subject
             .catalog
             .environments()
             .filter(|owner| owner.any_build_reads(file) && !ours.starts_with(&owner.pipeline));
@@ -172,15 +175,17 @@ impl Verifier<'_> {
     /// were not expanded. If none depends on the cluster,
     /// further clusters are no further environments.
     fn stands_for_live(&self, owner: &DeclaredOwner) -> bool {
-        let Some(live) = self.lookup.live.owners.first() else { return false };
+        let Some(live) = self.lookup.subject.live.owners.first() else { return false };
         let Some(hop) = owner.pipeline.hops.last() else { return false };
         let is_own = hop.owner.is(live)
             && self.selected.pipeline.hops.is_empty()
-            && !self.lookup.has_another_parent(&owner.pipeline);
+            && !self.lookup.subject.chain().has_another_parent(&owner.pipeline);
         if !is_own && !hop.owner.name.contains(OTHER_CLUSTER) {
             return false;
         }
-        let Ok(resolved) = owner.pipeline.resolve(self.lookup.catalog, self.lookup.snapshot) else { return false };
+        let Ok(resolved) = owner.pipeline.resolve(self.lookup.subject.catalog, self.lookup.snapshot) else {
+            return false;
+        };
         let is_same = |declared: &Value| {
             ["source", "sources", "sourceHydrator", "destination"].iter().all(|field| {
                 let [declared, live] = [declared, live].map(|owner| &owner["spec"][field]);
@@ -198,7 +203,8 @@ impl Verifier<'_> {
         new_tree: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> Result<bool, String> {
-        let resolve = |snapshot| owner.pipeline.resolve(self.lookup.catalog, snapshot).map(|resolved| resolved.leaf);
+        let resolve =
+            |snapshot| owner.pipeline.resolve(self.lookup.subject.catalog, snapshot).map(|resolved| resolved.leaf);
         // `check` has already compared the owners that our own parent stages render.
         let (ours, theirs) = (&self.selected.pipeline, &owner.pipeline);
         let is_sibling = ours.root == theirs.root
@@ -224,7 +230,7 @@ impl Verifier<'_> {
         new_tree: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> Result<bool, String> {
-        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.lookup;
         if old_build != new_build {
             return Ok(true);
         }
@@ -260,7 +266,7 @@ impl Verifier<'_> {
 
     /// The overlays and Helm releases that read `file` and have no owner here. Another repository may deploy them.
     pub(super) fn undeclared_readers(&self, file: &str) -> Vec<Build> {
-        let (catalog, resolved) = (self.lookup.catalog, &self.selected.resolved);
+        let (catalog, resolved) = (self.lookup.subject.catalog, &self.selected.resolved);
         let builds_kustomization = |build: &Build, file: &str| catalog.inputs(build).kustomizations.contains(file);
         let is_declared = |file: &str| {
             let mut declared = catalog.owners.iter().flat_map(|owner| &owner.inputs);
@@ -290,7 +296,7 @@ impl Verifier<'_> {
     /// Other releases of a chart that would read `file`: as the chart's defaults or a template, as a lower layer, or
     /// through a symbolic link.
     fn undeclared_releases(&self, helm: &HelmBuild, file: &str) -> Vec<Build> {
-        let (catalog, files) = (self.lookup.catalog, &self.lookup.catalog.files);
+        let (catalog, files) = (self.lookup.subject.catalog, &self.lookup.subject.catalog.files);
         let has_owner = !self.selected.pipeline.hops.is_empty();
         let mut other_values = BTreeSet::new();
         if helm.files.iter().any(|values| files.resolve(values) == file) {
@@ -334,7 +340,7 @@ impl Verifier<'_> {
     /// A file that sets no key of the chart, such as an example of the application's configuration, is no environment
     /// unless its name or another file says so.
     fn may_be_environment(&self, helm: &HelmBuild, file: &str) -> bool {
-        let Lookup { catalog, snapshot, live, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, live, .. }, snapshot, .. } = self.lookup;
         let is_named_so =
             stages(file).next().is_some() || words(file).iter().any(|word| ENVIRONMENT_WORDS.contains(&word.as_str()));
         let declared = self.lookup.config().unwrap_or_default().releases;

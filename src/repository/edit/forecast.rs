@@ -73,7 +73,7 @@ pub(crate) enum Verdict {
 impl EditForecast {
     /// `None` unless the source renders completely.
     pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Option<Self> {
-        let build = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+        let build = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
         let output = lookup.render(lookup.snapshot, &build);
         if output.incomplete_reason.is_some() {
             return None;
@@ -101,7 +101,9 @@ impl EditForecast {
     /// Expects the step from the lookup's snapshot to the `edits` of a write to set its values in the workload's `block`
     /// of resources. An edit that may reach another workload is rendered: in the sum, it could hide one without an effect.
     pub(super) fn expect(&self, lookup: &Lookup<'_>, write: &Write<'_>, edits: &Edits, block: &[Segment]) {
-        let Some(object) = lookup.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else { return };
+        let Some(object) = lookup.subject.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else {
+            return;
+        };
         if !reaches_only(lookup, &self.build, write.location, &self.output.objects, object) {
             return;
         }
@@ -137,7 +139,7 @@ impl EditForecast {
 
     fn effect(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Effect>> {
         match &self.chart {
-            Some(chart) => chart.effect(lookup.catalog, snapshot, build).map(Arc::new),
+            Some(chart) => chart.effect(lookup.subject.catalog, snapshot, build).map(Arc::new),
             None => self.expected.borrow().get(&render_key(lookup, snapshot, build)).cloned(),
         }
     }
@@ -149,9 +151,9 @@ impl EditForecast {
         let Some(whole) = self.effect(lookup, edited, &build) else { return Verdict::Failed };
 
         // It stays in the cache, as the start of the next forecast for this source.
-        let renderer = &lookup.catalog.renderer;
+        let renderer = &lookup.subject.catalog.renderer;
         renderer.forget(render_key(lookup, edited, &build));
-        let actual = renderer.render(edited, &build, lookup.live.release.as_ref());
+        let actual = renderer.render(edited, &build, lookup.subject.live.release.as_ref());
         if !self.is_as_predicted(lookup, &actual, &whole) {
             self.predictions.take();
             return self.chart.as_mut().map_or(Verdict::Failed, |chart| chart.learn_dropped(&self.output, &actual));
@@ -186,19 +188,20 @@ impl EditForecast {
             return Some(true);
         }
         let effect = self.effect(lookup, edited, &build)?;
-        let actual = lookup.catalog.renderer.render_uncached(edited, &build, lookup.live.release.as_ref());
+        let actual =
+            lookup.subject.catalog.renderer.render_uncached(edited, &build, lookup.subject.live.release.as_ref());
         Some(self.is_as_predicted(lookup, &actual, &effect))
     }
 
     fn build_at(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>) -> Option<Build> {
-        let leaf = self.pipeline.resolve(lookup.catalog, snapshot).ok()?.leaf;
-        Some(narrow(lookup.catalog, &leaf, &lookup.definitions()))
+        let leaf = self.pipeline.resolve(lookup.subject.catalog, snapshot).ok()?.leaf;
+        Some(narrow(lookup.subject.catalog, &leaf, &lookup.subject.definitions()))
     }
 
     /// Whether the render shows nothing but the `effect`.
     fn is_as_predicted(&self, lookup: &Lookup<'_>, actual: &Output, effect: &Effect) -> bool {
-        let Catalog { renderer, random_fields, .. } = lookup.catalog;
-        let release = lookup.live.release.as_ref();
+        let Catalog { renderer, random_fields, .. } = lookup.subject.catalog;
+        let release = lookup.subject.live.release.as_ref();
         let is_whole = actual.incomplete_reason.is_none() && actual.objects.len() == self.output.objects.len();
         if !is_whole || !effect.iter().all(|(field, value)| field.has(value, actual)) {
             return false;
@@ -244,7 +247,7 @@ impl ProbedChart {
             links.entry(link.values_path).or_default().push(Field { object, path: link.path.into() });
         }
 
-        let files = chart_key(lookup.catalog, lookup.snapshot, helm);
+        let files = chart_key(lookup.subject.catalog, lookup.snapshot, helm);
         Some(Self { helm: helm.clone(), values: user_values(lookup.snapshot, helm), files, links, dropped: Vec::new() })
     }
 
@@ -284,14 +287,14 @@ impl ProbedChart {
 
 /// Whether a replacement or a variable may read or write resources, by a path such as `containers.0.resources`.
 fn copies_resources(lookup: &Lookup<'_>, build: &Build) -> bool {
-    lookup.catalog.inputs(build).files.iter().any(|file| {
+    lookup.subject.catalog.inputs(build).files.iter().any(|file| {
         let text = lookup.snapshot.masked_text(file);
         text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"))
     })
 }
 
 fn render_key(lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {
-    lookup.catalog.renderer.key(snapshot, build, lookup.live.release.as_ref())
+    lookup.subject.catalog.renderer.key(snapshot, build, lookup.subject.live.release.as_ref())
 }
 
 fn chart_key(catalog: &Catalog, snapshot: Snapshot<'_>, helm: &HelmBuild) -> RenderKey {

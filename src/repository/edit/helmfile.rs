@@ -25,7 +25,8 @@ pub(super) fn in_release(
     let Some(release) = helmfile::release(lookup.snapshot, id) else { return Vec::new() };
     let values = release.values(lookup.snapshot);
     let location = |layer: &Layer, path: &[Segment], shape| {
-        let mut others = lookup.catalog.helmfiles.releases.iter().filter(|other| other.environment != id.environment);
+        let mut others =
+            lookup.subject.catalog.helmfiles.releases.iter().filter(|other| other.environment != id.environment);
         let preference = match json::get(&layer.values, path) {
             _ if others.any(|other| !other.may_be_unused && other.reads(&layer.file)) => Preference::LastResort,
             Value::Null => Preference::Nearby,
@@ -115,7 +116,7 @@ pub(super) fn affected_releases<'a>(
     new_tree: Snapshot<'_>,
     file: &str,
 ) -> Vec<(&'a Release, Effect)> {
-    let (catalog, old_tree) = (lookup.catalog, lookup.snapshot);
+    let (catalog, old_tree) = (lookup.subject.catalog, lookup.snapshot);
     let is_chart_file = !catalog.helmfiles.inputs.contains(file) || catalog.files.is_default_values(file);
     let reads_in_chart = |release: &Release| {
         let chart = Build::of_chart(release.chart.clone());
@@ -136,10 +137,9 @@ pub(super) fn affected_releases<'a>(
     });
     if let Some(id) = leaf.helmfile() {
         readers.retain(|release| !release.is(id));
-    } else if let Some(own) = readers
-        .iter()
-        .position(|release| release.name() == lookup.release_name() && lookup.is_in_own_namespace(release))
-    {
+    } else if let Some(own) = readers.iter().position(|release| {
+        release.name() == lookup.subject.release_name() && lookup.subject.is_in_own_namespace(release)
+    }) {
         // The source was found without the helmfile. If that has the release, one of its environments is this one.
         readers.remove(own);
     }
@@ -165,7 +165,7 @@ pub(super) fn affected_releases<'a>(
         if old.may_change_with(old_tree, new) || omitted(&old_values.layers) != omitted(&new_values.layers) {
             return old_values.unknown_reason.map(Effect::Unknown);
         }
-        let build = || old.build(old_tree, lookup.release_name(), &lookup.workload.namespace);
+        let build = || old.build(old_tree, lookup.subject.release_name(), &lookup.subject.workload.namespace);
         reads_in_chart(release).then(|| Effect::Render(Box::new(Build::Helm(build()))))
     };
     readers.into_iter().filter_map(|release| Some((release, effect(release)?))).collect()

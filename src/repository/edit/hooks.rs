@@ -35,7 +35,7 @@ pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> R
     // Without targets, no difference is expected.
     let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
     match verifier.check(&edits, &changed) {
-        EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", lookup.workload)),
+        EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", lookup.subject.workload)),
         EditVerdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
         EditVerdict::Clean { followers, .. } => {
             if let Some(follower) = followers.first() {

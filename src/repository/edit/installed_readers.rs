@@ -23,7 +23,9 @@ use super::environments::{Affected, InUse};
 use super::verify::Verifier;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::helmfile::fits;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{OtherRelease, ReleaseValues};
@@ -43,12 +45,13 @@ impl Lookup<'_> {
     }
 
     fn reading(&self, release: &ReleaseValues, file: &str) -> Option<Reading> {
-        let is_own = release.name == self.release_name() && release.namespace == self.release_namespace();
+        let is_own =
+            release.name == self.subject.release_name() && release.namespace == self.subject.release_namespace();
         if is_own || release.has_owner {
             return None;
         }
 
-        let values = self.deployed_values(file);
+        let values = DeployHistory::of(self.subject).tip().values(file);
         let current =
             [values.clone(), self.checked_out_values(file)].into_iter().find(|now| contains(&release.values, now));
         let reading = match current.or_else(|| self.earlier_revision(release, file, &values)) {
@@ -65,7 +68,7 @@ impl Lookup<'_> {
 
     /// What another release may have got from its own file, which may have changed since it was deployed.
     fn possible_values(&self, release: &ReleaseValues, file: &str) -> Vec<Value> {
-        let mut values = release.deployed_at.map_or_else(|| self.recent_values(file), |at| self.values_since(file, at));
+        let mut values = DeployHistory::of(self.subject).values_since(file, release.deployed_at);
         values.push(self.checked_out_values(file));
         values
     }
@@ -76,9 +79,14 @@ impl Lookup<'_> {
             return None;
         }
 
-        let earlier = self.recent_values(file).iter().find(|earlier| contains(&release.values, earlier)).cloned()?;
+        let earlier = DeployHistory::of(self.subject)
+            .values_since(file, None)
+            .iter()
+            .find(|earlier| contains(&release.values, earlier))
+            .cloned()?;
         let mut named_after = self.other_values_files(file).filter(|other| release.names(other));
-        (!named_after.any(|other| release.has_a_key_of(&self.deployed_values(other)))).then_some(earlier)
+        (!named_after.any(|other| release.has_a_key_of(&DeployHistory::of(self.subject).tip().values(other))))
+            .then_some(earlier)
     }
 
     /// For a release that has other values for some keys of the file, or of a recent revision.
@@ -87,13 +95,13 @@ impl Lookup<'_> {
             return None;
         }
 
-        let earlier = self.recent_values(file);
+        let earlier = DeployHistory::of(self.subject).values_since(file, None);
         let given = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given))?;
         let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
         let reading = Reading { given: given.clone(), overridden };
 
         // Beside our release, the file of another environment may fit by chance.
-        let is_beside_us = release.namespace == self.release_namespace();
+        let is_beside_us = release.namespace == self.subject.release_namespace();
         let mut others = self.other_values_files(file).filter(|other| !is_beside_us || release.hints_at(other, file));
         let has_better_file = others.any(|other| {
             self.possible_values(release, other).iter().any(|values| release.fits_better(values, &reading))
@@ -102,12 +110,14 @@ impl Lookup<'_> {
     }
 
     fn other_values_files(&self, file: &str) -> impl Iterator<Item = &str> {
-        let others = self.catalog.files.texts().map(|(other, _)| other).filter(move |other| *other != file);
-        others.filter(|other| self.catalog.may_be_values(other) && !self.catalog.files.is_default_values(other))
+        let others = self.subject.catalog.files.texts().map(|(other, _)| other).filter(move |other| *other != file);
+        others.filter(|other| {
+            self.subject.catalog.may_be_values(other) && !self.subject.catalog.files.is_default_values(other)
+        })
     }
 
     fn is_given_other_files(&self, release: &ReleaseValues, file: &str) -> bool {
-        let is_of_helmfile = self.catalog.helmfiles.releases.iter().any(|one| {
+        let is_of_helmfile = self.subject.catalog.helmfiles.releases.iter().any(|one| {
             fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
         });
         let is_declared = self.config().unwrap_or_default().releases.iter().any(|entry| {
@@ -119,7 +129,7 @@ impl Lookup<'_> {
     }
 
     fn equals_other_file(&self, release: &ReleaseValues, file: &str, values: &Value) -> bool {
-        let catalog = self.catalog;
+        let catalog = self.subject.catalog;
         // Two files may be equal, and then only the name tells which is meant.
         let is_only_a_part = !json::differences(values, &release.values).is_empty();
         let mut others = catalog.files.texts().map(|(other, _)| other).filter(|other| *other != file);
@@ -176,7 +186,7 @@ impl ReleaseValues {
 impl Verifier<'_> {
     /// Those that an edit of `file` changes or may change.
     pub(super) fn affected_installed(&self, file: &str, new_tree: Snapshot<'_>) -> Vec<Affected> {
-        let releases = self.lookup.live.other_releases.iter();
+        let releases = self.lookup.subject.live.other_releases.iter();
         releases.filter_map(|other| self.affected_release(other, file, new_tree)).collect()
     }
 
@@ -215,7 +225,7 @@ impl Verifier<'_> {
     /// this repository lacks. In our namespace, it must also have none of the file's values.
     fn is_of_other_repository(&self, other: &OtherRelease, Reading { given, overridden }: &Reading) -> bool {
         let shares_no_value = overridden.len() == whole_keys(&other.values.values, given).len();
-        let is_elsewhere = other.values.namespace != self.lookup.release_namespace();
+        let is_elsewhere = other.values.namespace != self.lookup.subject.release_namespace();
         let only_has_the_shape = shares_no_value || (is_elsewhere && overridden.len() > 1);
 
         let is_other_software = !self.has_our_chart(other) || overridden.iter().any(|path| is_image_name(path));
@@ -224,22 +234,22 @@ impl Verifier<'_> {
 
     /// Whether it runs in another namespace, from another chart that this repository lacks. Such charts share files too.
     fn is_stranger(&self, other: &OtherRelease) -> bool {
-        let is_elsewhere = other.values.namespace != self.lookup.release_namespace();
+        let is_elsewhere = other.values.namespace != self.lookup.subject.release_namespace();
         is_elsewhere && !self.has_our_chart(other) && self.local_chart(&other.release).is_none()
     }
 
     fn has_our_chart(&self, other: &OtherRelease) -> bool {
-        self.lookup.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release))
+        self.lookup.subject.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release))
     }
 
     fn is_named_only_after_us(&self, other: &OtherRelease, file: &str) -> bool {
         let has_only_our_name =
-            is_named_after(file, self.lookup.release_name()) && !is_named_after(file, &other.values.name);
+            is_named_after(file, self.lookup.subject.release_name()) && !is_named_after(file, &other.values.name);
         has_only_our_name && !self.has_our_chart(other)
     }
 
     fn local_chart(&self, release: &Value) -> Option<String> {
-        match self.lookup.catalog.charts(|chart| chart["name"] == chart_name(release))[..] {
+        match self.lookup.subject.catalog.charts(|chart| chart["name"] == chart_name(release))[..] {
             [directory] => Some(directory.to_owned()),
             _ => None,
         }
@@ -247,7 +257,7 @@ impl Verifier<'_> {
 
     /// The error is why it cannot be rendered.
     fn release_differs(&self, installed: &ReleaseValues, release: &Value, changed: &Value) -> Result<bool, String> {
-        let Lookup { catalog, snapshot, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, .. }, snapshot, .. } = self.lookup;
         // The release's own copy of its chart lacks the subcharts.
         let chart = self.local_chart(release).map_or(ChartSource::Unknown, ChartSource::Local);
 

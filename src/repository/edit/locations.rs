@@ -13,6 +13,7 @@ use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
@@ -91,9 +92,9 @@ pub(crate) fn in_manifests(
     workload: &Value,
     container: &str,
 ) -> Vec<EditLocation> {
-    let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
+    let leaf = narrow(lookup.subject.catalog, &resolved.leaf, &lookup.subject.definitions());
     let builds = resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]).collect::<Vec<_>>();
-    if lookup.live.operated.is_some() {
+    if lookup.subject.live.operated.is_some() {
         let documents = input_documents(lookup, &builds, &[string(&workload["kind"]), "/spec"]);
         return custom::locations(lookup, &leaf, &documents, workload, container);
     }
@@ -105,7 +106,7 @@ pub(crate) fn in_manifests(
 
     let mut locations = renamed::locations(lookup, &documents, workload, container);
     locations.extend(in_documents(&own, workload, container));
-    if lookup.workload.kind.merges_containers() {
+    if lookup.subject.workload.kind.merges_containers() {
         locations.extend(patches::for_container(lookup, &leaf, &own, workload, container));
     }
     // A replacement or a transformer may have renamed the workload.
@@ -311,7 +312,7 @@ impl Layers<'_> {
 
     /// The literal values of an Application or `HelmRelease` in the templates of the chart that renders it.
     fn add_owner_templates(&mut self, parent: &ParentStage) {
-        let Lookup { catalog, snapshot, .. } = *self.lookup;
+        let Lookup { subject: Subject { catalog, .. }, snapshot, .. } = *self.lookup;
         let owner = &parent.owner;
         let mut documents = Vec::new();
         for file in catalog.inputs(&parent.build).ordered.iter().filter(|file| snapshot.files.is_chart_template(file)) {

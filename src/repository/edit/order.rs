@@ -74,7 +74,7 @@ fn is_deployed_alike(verifier: &Verifier<'_>, file: &str) -> bool {
         other.leaf_reads(file)
             && !may_override
             && own_builds.any(|build| matches!(build, Build::Manifests(own) if own.entries == manifests.entries))
-            && !lookup.catalog.is_parked_copy(&other.pipeline, &selected.pipeline, lookup.snapshot)
+            && !lookup.subject.catalog.is_parked_copy(&other.pipeline, &selected.pipeline, lookup.snapshot)
     })
 }
 
@@ -83,14 +83,14 @@ fn is_deployed_alike(verifier: &Verifier<'_>, file: &str) -> bool {
 fn is_inherited(verifier: &Verifier<'_>, file: &str) -> bool {
     let Verifier { lookup, selected, .. } = verifier;
     let leaf = &selected.resolved.leaf;
-    let (Build::Manifests(_), Some(workload), None) = (leaf, &selected.rendered, &lookup.live.operated) else {
+    let (Build::Manifests(_), Some(workload), None) = (leaf, &selected.rendered, &lookup.subject.live.operated) else {
         return false;
     };
-    let own = lookup.catalog.inputs(leaf);
+    let own = lookup.subject.catalog.inputs(leaf);
     let declared = verifier.declared_readers(file).into_iter().map(|owner| owner.leaf.clone());
 
     declared.chain(verifier.undeclared_readers(file)).any(|other| {
-        let inputs = lookup.catalog.inputs(&other);
+        let inputs = lookup.subject.catalog.inputs(&other);
         let reads_our_overlay = own.kustomizations.iter().all(|own| inputs.files.contains(own));
         if !inputs.files.contains(file) || reads_our_overlay {
             return false;
@@ -143,8 +143,8 @@ pub(crate) fn is_unsynced(lookup: &Lookup<'_>, selected: &Source, file: &str) ->
     let Some((stage, hop)) = selected.resolved.parents.first().zip(selected.pipeline.hops.first()) else {
         return false;
     };
-    let catalog = lookup.catalog;
-    let live = lookup.live.object_in_chain(&hop.owner);
+    let catalog = lookup.subject.catalog;
+    let live = lookup.subject.live.object_in_chain(&hop.owner);
     // Flux nearly always syncs its own objects, so only the live one can show otherwise.
     let may_be_applied_by_hand = match hop.owner.kind {
         OwnerKind::Application => true,

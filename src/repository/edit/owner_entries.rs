@@ -47,7 +47,7 @@ impl<'a> PatchingOwner<'a> {
     /// Each way to give `object` a patch. The paths lead to the patch's document.
     pub(super) fn with_patch(self, object: &Value, patch: &Value) -> Vec<Added> {
         let Some(list) = self.list_path() else { return Vec::new() };
-        let layout = Layout { newline: "\n", ..self.lookup.catalog.layout_near(&self.pipeline.root.label()) };
+        let layout = Layout { newline: "\n", ..self.lookup.subject.catalog.layout_near(&self.pipeline.root.label()) };
 
         let mut all = Vec::new();
         for target in self.targets(object) {
@@ -84,7 +84,7 @@ impl<'a> PatchingOwner<'a> {
     /// `None` if the owner takes no patches, or if something that kapr does not render may override them.
     fn list_path(self) -> Option<JsonPath> {
         self.manifests()?;
-        if self.lookup.is_declared_elsewhere(self.pipeline) {
+        if self.lookup.subject.chain().is_declared_elsewhere(self.pipeline) {
             return None;
         }
         if self.lacks_kustomization() || self.gets_patches_from_parent() {
@@ -104,12 +104,13 @@ impl<'a> PatchingOwner<'a> {
 
     /// A parent outside the pipeline may replace the whole list.
     fn gets_patches_from_parent(self) -> bool {
-        let declared =
-            self.lookup.catalog.deployers(&self.pipeline.root).into_iter().filter_map(|parent| match &parent.leaf {
+        let declared = self.lookup.subject.catalog.deployers(&self.pipeline.root).into_iter().filter_map(|parent| {
+            match &parent.leaf {
                 Build::Manifests(manifests) => manifests.overlay.get("patches"),
                 _ => None,
-            });
-        let live = self.lookup.live_parent(self.pipeline).map(|parent| &parent["spec"]["patches"]);
+            }
+        });
+        let live = self.lookup.subject.chain().live_parent(self.pipeline).map(|parent| &parent["spec"]["patches"]);
         self.stage == 0 && declared.chain(live).flat_map(items).any(|entry| string(&entry["patch"]).contains("patches"))
     }
 
@@ -194,7 +195,7 @@ impl<'a> PatchingOwner<'a> {
     fn appended(self, document: &SourceDocument, list: &[Segment], item: &Value) -> Option<Added> {
         let file = &document.file;
         let path = [&document.path, list].concat();
-        let layout = self.lookup.catalog.layout_near(file);
+        let layout = self.lookup.subject.catalog.layout_near(file);
         let text = path::append(&self.lookup.snapshot.text(file)?, &path, std::slice::from_ref(item), layout).ok()?;
 
         let position = Segment::Index(items(json::get(&document.value, list)).len());

@@ -42,8 +42,8 @@ pub(super) fn for_container(lookup: &Lookup<'_>, selected: &Source, container: &
     let Some((owner, workload)) = patching_owner(lookup, selected).zip(selected.rendered.as_ref()) else {
         return Vec::new();
     };
-    let Ok(Some(block)) = lookup.resources_path(workload, container) else { return Vec::new() };
-    let merges_containers = lookup.live.operated.is_none() && lookup.workload.kind.merges_containers();
+    let Ok(Some(block)) = lookup.subject.resources_path(workload, container) else { return Vec::new() };
+    let merges_containers = lookup.subject.live.operated.is_none() && lookup.subject.workload.kind.merges_containers();
 
     let mut locations = Vec::new();
     let builds = selected.resolved.parents.iter().map(|stage| &stage.build).collect::<Vec<_>>();
@@ -126,7 +126,7 @@ pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &Source) -> Option<St
 
 /// For an `ApplicationSet` whose environments share their last values file. Only the name is sure to differ between them.
 fn values_file_for_each_application(lookup: &Lookup<'_>, selected: &Source) -> Option<String> {
-    let owner = lookup.live.owner().filter(|_| matches!(selected.resolved.leaf, Build::Helm(_)))?;
+    let owner = lookup.subject.live.owner().filter(|_| matches!(selected.resolved.leaf, Build::Helm(_)))?;
     let files = lookup.snapshot.files;
 
     for (file, _) in files.texts().filter(|(_, text)| text.contains("ApplicationSet")) {

@@ -35,7 +35,7 @@ pub(crate) enum Addition {
 
 /// The container that an addition is for.
 #[derive(Clone, Copy)]
-pub(super) struct Subject<'a> {
+pub(super) struct AddedContainer<'a> {
     pub workload: &'a Value,
     pub container: &'a str,
     /// The path of its resources in `workload`.
@@ -48,7 +48,7 @@ impl Addition {
         self,
         text: &str,
         at: &[Segment],
-        Subject { workload, container, block }: Subject<'_>,
+        AddedContainer { workload, container, block }: AddedContainer<'_>,
         current: &Resources,
         values: &Resources,
         layout: Layout,
@@ -116,9 +116,9 @@ impl<'a> Overlay<'a> {
     fn all(lookup: &'a Lookup<'a>, build: &'a Build, documents: &'a [SourceDocument], object: &'a Value) -> Vec<Self> {
         let Build::Manifests(manifests) = build else { return Vec::new() };
         let (rendered_name, kind) = (json::name(object), &object["kind"]);
-        let definitions = lookup.catalog.definitions(string(kind), rendered_name);
+        let definitions = lookup.subject.catalog.definitions(string(kind), rendered_name);
         let overlay = |file: &'a String| {
-            let inputs = lookup.catalog.inputs(&Build::of_file(file));
+            let inputs = lookup.subject.catalog.inputs(&Build::of_file(file));
             let parsed = kustomization::read(&lookup.snapshot.masked_text(file)).ok()?;
             let name = rendered_name.strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
             let name = name.unwrap_or(rendered_name);
@@ -132,7 +132,7 @@ impl<'a> Overlay<'a> {
                 lookup,
                 file,
                 parsed,
-                layout: lookup.catalog.layout_near(file),
+                layout: lookup.subject.catalog.layout_near(file),
                 object,
                 identities,
             })
@@ -148,7 +148,8 @@ impl<'a> Overlay<'a> {
             PatchSource::File(path) => (join(folder(self.file), path).unwrap_or_default(), None),
             PatchSource::Inline(text) => (self.file.to_owned(), Some(json_documents(text))),
         };
-        let mut documents = self.lookup.catalog.parsed_files.documents(&file, &self.lookup.snapshot.masked_text(&file));
+        let mut documents =
+            self.lookup.subject.catalog.parsed_files.documents(&file, &self.lookup.snapshot.masked_text(&file));
         documents.retain(|SourceDocument { value, .. }| {
             let is_for_it = match &entry.target {
                 Some(target) => target.name.as_ref().is_some_and(|name| {

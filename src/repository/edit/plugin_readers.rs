@@ -15,7 +15,7 @@ impl Verifier<'_> {
         else {
             return Vec::new();
         };
-        let catalog = self.lookup.catalog;
+        let catalog = self.lookup.subject.catalog;
         let leaf = Build::Unsupported(plugin_reason(chart));
         let is_in_chart = catalog.inputs(&Build::of_chart(source.clone())).files.contains(file);
 
@@ -29,11 +29,14 @@ impl Verifier<'_> {
     }
 
     fn may_be_live_owner(&self, owner: &DeclaredOwner) -> bool {
-        self.lookup.live.owner().is_some_and(|live| owner.is(&live)) && !self.lookup.has_another_parent(&owner.pipeline)
+        self.lookup.subject.live.owner().is_some_and(|live| owner.is(&live))
+            && !self.lookup.subject.chain().has_another_parent(&owner.pipeline)
     }
 
     fn plugin_names(&self, owner: &DeclaredOwner, chart: &str, file: &str) -> bool {
-        let Ok(resolved) = owner.pipeline.resolve(self.lookup.catalog, self.lookup.snapshot) else { return false };
+        let Ok(resolved) = owner.pipeline.resolve(self.lookup.subject.catalog, self.lookup.snapshot) else {
+            return false;
+        };
         let sources = resolved.parents.last().map(|stage| application_sources(&stage.owner)).unwrap_or_default();
 
         let settings = sources.iter().flat_map(|source| json::leaves(&source["plugin"]).into_values());

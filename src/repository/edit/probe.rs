@@ -93,10 +93,10 @@ pub(super) struct Link<'a> {
 impl Probe {
     /// Probes the source as it was before any edit, since an edit changes no key.
     pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Arc<Self> {
-        let renderer = &lookup.catalog.renderer;
-        let release = lookup.live.release.as_ref();
+        let renderer = &lookup.subject.catalog.renderer;
+        let release = lookup.subject.live.release.as_ref();
         let unedited = Snapshot { edits: &Edits::new(), ..lookup.snapshot };
-        let Ok(resolved) = selected.pipeline.resolve(lookup.catalog, unedited) else { return Arc::default() };
+        let Ok(resolved) = selected.pipeline.resolve(lookup.subject.catalog, unedited) else { return Arc::default() };
         let Build::Helm(helm) = &resolved.leaf else { return Arc::default() };
         let Ok(unpacked) = renderer.chart(unedited, &helm.chart, release) else { return Arc::default() };
 
@@ -185,8 +185,11 @@ impl Probe {
 impl Prober<'_> {
     fn render(&mut self, helm: HelmBuild) -> Arc<Output> {
         let build = Build::Helm(helm);
-        let output =
-            self.lookup.catalog.renderer.render(self.lookup.snapshot, &build, self.lookup.live.release.as_ref());
+        let output = self.lookup.subject.catalog.renderer.render(
+            self.lookup.snapshot,
+            &build,
+            self.lookup.subject.live.release.as_ref(),
+        );
         self.probe.failures.extend(output.incomplete_reason.is_some().then_some(build));
         output
     }
@@ -284,7 +287,7 @@ impl Trial {
 
     /// The candidate that sets one request or limit of the lookup's workload.
     fn key_of(&self, lookup: &Lookup<'_>, target: &Target, key: ResourceKey) -> Option<Candidate> {
-        let workload = &self.output.objects[lookup.workload_index(&self.output.objects)?];
+        let workload = &self.output.objects[lookup.subject.workload_index(&self.output.objects)?];
         let (path, shape) = self.candidate_behind(key, target.read(workload).get(key)?)?.clone();
         Some((path, if shape == Shape::Resources { shape } else { Shape::Quantity(key) }))
     }

@@ -20,8 +20,8 @@ pub(super) fn locations(
 ) -> Vec<EditLocation> {
     let block = json::resources_path(workload, container).unwrap_or_default();
     let mut locations = Vec::new();
-    for rename in lookup.catalog.renames_to(string(&workload["kind"]), json::name(workload)) {
-        let inputs = lookup.catalog.inputs(&Build::of_file(&rename.kustomization));
+    for rename in lookup.subject.catalog.renames_to(string(&workload["kind"]), json::name(workload)) {
+        let inputs = lookup.subject.catalog.inputs(&Build::of_file(&rename.kustomization));
         for document in documents.iter().filter(|document| inputs.files.contains(&document.file)) {
             locations.extend(in_json_patch(document, &block, Shape::Resources));
             locations.extend(in_containers(document, workload, container));

@@ -93,7 +93,7 @@ impl Risks {
         file: &String,
     ) -> Result<(), PlacementError> {
         self.doubts = self.doubts.clone().with(lookup.doubt_about_replaced_values(selected, edits, file));
-        self.doubts.check(selected.basis, lookup.workload, file)
+        self.doubts.check(selected.basis, lookup.subject.workload, file)
     }
 
     /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment. One that
@@ -106,7 +106,14 @@ impl Risks {
         edited: &BTreeSet<&str>,
     ) -> Result<(), PlacementError> {
         let id = verifier.selected.resolved.leaf.helmfile();
-        let own = verifier.lookup.catalog.helmfiles.releases.iter().find(|release| id.is_some_and(|id| release.is(id)));
+        let own = verifier
+            .lookup
+            .subject
+            .catalog
+            .helmfiles
+            .releases
+            .iter()
+            .find(|release| id.is_some_and(|id| release.is(id)));
         if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
             self.doubts.add(Doubt::UnknownHelmfileTarget { field, root: release.environment.root.clone() });
         }
@@ -137,7 +144,7 @@ impl Risks {
                 self.doubts.add(Doubt::EnvironmentNotRendered { environment: label });
             }
             // The name of an environment stands for its copy of this workload.
-            let own = &verifier.lookup.workload;
+            let own = &verifier.lookup.subject.workload;
             if workloads.iter().all(|name| *name == format!("{} {}", own.kind.name(), own.name)) {
                 self.shared_with.insert(other);
             } else {

@@ -98,14 +98,16 @@ pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placeme
 fn place_in(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Result<Placement, PlacementError> {
     let lookup = Lookup { options: &selected.options, ..lookup };
     let desired = lookup.desired;
-    let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+    let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
     let output = lookup.render(lookup.snapshot, &leaf);
 
     // The rendered workload, or the values of a chart that cannot be rendered.
     let object = match (&selected.rendered, &leaf) {
-        (None, Build::Helm(helm)) => {
-            lookup.catalog.renderer.effective_values(lookup.snapshot, helm, lookup.live.release.as_ref())
-        }
+        (None, Build::Helm(helm)) => lookup.subject.catalog.renderer.effective_values(
+            lookup.snapshot,
+            helm,
+            lookup.subject.live.release.as_ref(),
+        ),
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
     let path_of = |name: &String| {
@@ -115,7 +117,7 @@ fn place_in(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Res
     let mut verifier = Verifier { lookup, selected, targets, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
     let doubts = doubts::about_source(&lookup, selected, &output, &current);
-    doubts.check(selected.basis, lookup.workload, &selected.pipeline.label())?;
+    doubts.check(selected.basis, lookup.subject.workload, &selected.pipeline.label())?;
     let desired = &without_implied_requests(&lookup, &current);
     for ((name, target), original) in desired.iter().zip(current.values()) {
         if let Some(reason) = request_above_limit_message(name, original, target) {
@@ -124,7 +126,7 @@ fn place_in(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Res
         verifier.goal.insert(name.clone(), original.overlaid(target));
         let changed = target.changes_from(original);
         if !changed.is_empty() {
-            let (workload, container) = (lookup.workload.to_string(), name.clone());
+            let (workload, container) = (lookup.subject.workload.to_string(), name.clone());
             changes.push(InjectedChange { workload, container, before: *original, changed });
         }
     }
@@ -147,9 +149,9 @@ fn place_in(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Res
 fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -> ContainerResources {
     let mut desired = lookup.desired.clone();
     for (name, values) in &mut desired {
-        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
+        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
         // An operator may drop its defaults once the block has any value.
-        if lookup.live.operated.is_some() && current[name].is_empty() {
+        if lookup.subject.live.operated.is_some() && current[name].is_empty() {
             *values = live.overlaid(values);
         }
         *values = values.without_requests_implied_by(&[current[name], live]);
@@ -171,15 +173,18 @@ impl Search<'_> {
         let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([leaf]);
         // Git reports the changes in a submodule as those of its directory.
         let in_git = |file: String| lookup.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
-        let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone()).map(in_git);
+        let inputs = builds.flat_map(|build| lookup.subject.catalog.inputs(build).ordered.clone()).map(in_git);
         let has_saved_overlay = lookup.options.file.is_some() && lookup.options.named_by != Some(NamedBy::Flags);
         let declaration = (lookup.options.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
         let unsynced =
             files.keys().filter(|file| is_unsynced(lookup, selected, file)).cloned().collect::<BTreeSet<_>>();
         // Only the live Application shows that no other repository syncs it.
-        let needs_only_apply = !files.is_empty() && unsynced.len() == files.len() && !lookup.live.owners.is_empty();
+        let needs_only_apply =
+            !files.is_empty() && unsynced.len() == files.len() && !lookup.subject.live.owners.is_empty();
         Placement {
-            inputs: Arc::new(inputs.chain(lookup.override_files(&selected.resolved)).chain(declaration).collect()),
+            inputs: Arc::new(
+                inputs.chain(lookup.subject.override_files(&selected.resolved)).chain(declaration).collect(),
+            ),
             deploy: if needs_only_apply {
                 DeployMethod::of_owner(selected)
             } else {
@@ -190,21 +195,21 @@ impl Search<'_> {
             original_files,
             values_files,
             ignore_rule: IgnoreRule::of_live(
-                lookup.live,
+                lookup.subject.live,
                 &changes.iter().map(|one| (one.container.clone(), one.changed)).collect(),
             ),
             current,
             changes,
             unread: Vec::new(),
             doubts,
-            path_behind_plugin: lookup.path_behind_plugin(leaf),
+            path_behind_plugin: lookup.subject.path_behind_plugin(leaf),
             is_unrendered: false,
             shared_with: self.risks.shared_with.into_iter().map(Hint::from).chain(self.risks.side_effects).collect(),
             followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,
             is_schema_unchecked: false,
-            custom_resource: lookup.live.operated.as_ref().map(|operated| operated.owner.clone()),
+            custom_resource: lookup.subject.live.operated.as_ref().map(|operated| operated.owner.clone()),
             source: Some(selected.pipeline.clone()),
         }
     }
@@ -219,7 +224,7 @@ impl Search<'_> {
         if self.remaining(container).is_empty() {
             return Ok(());
         }
-        let renderer = &self.verifier.lookup.catalog.renderer;
+        let renderer = &self.verifier.lookup.subject.catalog.renderer;
         // Discard failures from before this search.
         renderer.take_transient_failure();
         let (locations, start) = (self.locations(container), self.clone());
@@ -250,7 +255,7 @@ impl Search<'_> {
         container: &str,
         probe_failure: Option<String>,
     ) -> Result<usize, PlacementError> {
-        let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
+        let (renderer, mut refusal) = (&self.verifier.lookup.subject.catalog.renderer, self.no_effect(container));
         let incomplete = |search: &Self, reason| {
             let (container, origin) = (container.to_owned(), search.verifier.selected.pipeline.label());
             PlacementError::IncompleteSearch { container, origin, reason }
@@ -320,13 +325,13 @@ impl Search<'_> {
         if selected.resolved.leaf.helmfile().is_none() && !selected.twins.is_empty() {
             let all = [&selected.pipeline].into_iter().chain(&selected.twins);
             let (origins, files) = all.map(|pipeline| (pipeline.label(), pipeline.root.label())).unzip();
-            return PlacementError::Ambiguous { workload: lookup.workload.clone(), origins, files };
+            return PlacementError::Ambiguous { workload: lookup.subject.workload.clone(), origins, files };
         }
         let sets_resources = |file: &String| {
             let text = lookup.snapshot.masked_text(file).to_lowercase();
             ["cpu", "memory", "resources"].iter().any(|keyword| text.contains(keyword))
         };
-        if let Some(file) = lookup.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
+        if let Some(file) = lookup.subject.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
         }
         let origin = match (lookup.options.values_paths.get(name), lookup.options.values_file.as_ref()) {

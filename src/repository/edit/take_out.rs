@@ -13,6 +13,7 @@ use crate::manifest::inject::InjectedChange;
 use crate::manifest::removal::candidates;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::narrow;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
 use crate::repository::followers;
@@ -57,7 +58,7 @@ pub(crate) fn then_place(
     let selected = lookup.identify()?;
     let options = selected.options.clone();
     let is_random = matches!(selected.resolved.leaf, Build::Helm(_)) && {
-        let Lookup { catalog, snapshot, live, .. } = lookup;
+        let Lookup { subject: Subject { catalog, live, .. }, snapshot, .. } = lookup;
         let output = catalog.renderer.render(snapshot, &selected.resolved.leaf, live.release.as_ref());
         catalog.renderer.render_again(snapshot, &selected.resolved.leaf, live.release.as_ref(), &output).objects
             != output.objects
@@ -69,7 +70,10 @@ pub(crate) fn then_place(
     let stays = |one: &Setting| has_no_replacement(one) && last.as_ref().is_none_or(|last| last.values.has(one));
     let stuck: ContainerResources = take_out.rejected.settings().filter(stays).collect();
     if !stuck.is_empty() {
-        return Err(PlacementError::Unremovable { workload: lookup.workload.clone(), values: format_values(&stuck) });
+        return Err(PlacementError::Unremovable {
+            workload: lookup.subject.workload.clone(),
+            values: format_values(&stuck),
+        });
     }
     let Some((first, last)) = first.zip(last) else { return place(lookup) };
     // The default of a chart that is not rendered must not be written out again.
@@ -91,7 +95,7 @@ pub(crate) fn then_place(
         let changed = lookup.desired.get(container).map(|values| values.changes_from(before)).unwrap_or_default();
         placement.changes.retain(|change| change.container != *container);
         placement.changes.push(InjectedChange {
-            workload: lookup.workload.to_string(),
+            workload: lookup.subject.workload.to_string(),
             container: container.clone(),
             before: *before,
             changed,
@@ -158,11 +162,11 @@ impl Remover<'_> {
     }
 
     fn render(&self, edits: Edits) -> Option<State> {
-        let Lookup { catalog, live, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, live, .. }, .. } = self.lookup;
         let snapshot = Snapshot { edits: &edits, ..self.lookup.snapshot };
         let resolved = self.selected.pipeline.resolve(catalog, snapshot).ok()?;
         let resolved = resolved.comparable_with(&self.selected.resolved, catalog, snapshot);
-        let leaf = narrow(catalog, &resolved.leaf, &self.lookup.definitions());
+        let leaf = narrow(catalog, &resolved.leaf, &self.lookup.subject.definitions());
         let output = catalog.renderer.render(snapshot, &leaf, live.release.as_ref());
         let mut objects = output.objects.clone();
         let (mut own, pattern) = match (&self.selected.rendered, &leaf, &self.selected.resolved.leaf) {
@@ -170,7 +174,7 @@ impl Remover<'_> {
                 let values = |snapshot, helm| catalog.renderer.effective_values(snapshot, helm, live.release.as_ref());
                 (values(snapshot, now), Some(values(self.lookup.snapshot, first)))
             }
-            _ => (objects.remove(self.lookup.workload_index(&objects)?), None),
+            _ => (objects.remove(self.lookup.subject.workload_index(&objects)?), None),
         };
         // A patch moves its containers to the front.
         let list = [json::template_path(&own), vec![json::key("spec"), json::key("containers")]].concat();

@@ -49,17 +49,17 @@ impl Target {
     ) -> Result<Self, PlacementError> {
         let (origin, name) = (selected.pipeline.label(), container.to_owned());
         if selected.rendered.is_some() {
-            return lookup.resources_path(object, container)?.map(Self::Block).ok_or_else(|| {
+            return lookup.subject.resources_path(object, container)?.map(Self::Block).ok_or_else(|| {
                 let present = json::containers(object).map(|(_, entry)| string(&entry["name"]).to_owned()).collect();
                 PlacementError::ContainerNotInSource {
-                    workload: lookup.workload.to_string(),
+                    workload: lookup.subject.workload.to_string(),
                     container: name,
                     origin,
                     present,
                 }
             });
         }
-        let live = json::container_resources(lookup.live.with_pods(), container);
+        let live = json::container_resources(lookup.subject.live.with_pods(), container);
         let flat = |keys| Self::Flat { keys, live: live.unwrap_or_default() };
         if let Some(values_path) = lookup.options.values_paths.get(container) {
             // A `--values-path` starts at the top of the file, which may be above the values.
@@ -131,8 +131,9 @@ fn only_match(
     container: &str,
     mut candidates: Vec<(JsonPath, Target)>,
 ) -> Option<Target> {
-    let (live, desired) = (json::container_resources(lookup.live.with_pods(), container)?, &lookup.desired[container]);
-    let (name, chart) = (&lookup.workload.name, lookup.live.label("helm.sh/chart").unwrap_or_default());
+    let (live, desired) =
+        (json::container_resources(lookup.subject.live.with_pods(), container)?, &lookup.desired[container]);
+    let (name, chart) = (&lookup.subject.workload.name, lookup.subject.live.label("helm.sh/chart").unwrap_or_default());
     let common = format!("{release_name}-{chart}");
     let own_tokens = name.split('-').filter(|token| !common.split('-').any(|part| part == *token)).collect::<Vec<_>>();
     candidates.retain(|(path, target)| {

@@ -23,7 +23,8 @@ fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
 /// Whether a template of the build's chart has these resources as literals.
 pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
     let Build::Helm(helm) = build else { return false };
-    let unpacked = lookup.catalog.renderer.chart(lookup.snapshot, &helm.chart, lookup.live.release.as_ref());
+    let unpacked =
+        lookup.subject.catalog.renderer.chart(lookup.snapshot, &helm.chart, lookup.subject.live.release.as_ref());
     unpacked
         .is_ok_and(|unpacked| unpacked.chart.templates.iter().any(|text| !matching_blocks(text, current).is_empty()))
 }
@@ -32,7 +33,9 @@ pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resour
 /// resources.
 pub(crate) fn ignores_values(lookup: &Lookup<'_>, chart: &str, installed: &Value) -> bool {
     let source = ChartSource::Local(chart.to_owned());
-    let Ok(unpacked) = lookup.catalog.renderer.chart(lookup.snapshot, &source, lookup.live.release.as_ref()) else {
+    let Ok(unpacked) =
+        lookup.subject.catalog.renderer.chart(lookup.snapshot, &source, lookup.subject.live.release.as_ref())
+    else {
         return false;
     };
     let templates = &unpacked.chart.templates;
@@ -44,7 +47,7 @@ pub(crate) fn ignores_values(lookup: &Lookup<'_>, chart: &str, installed: &Value
         templates.iter().all(|text| text.matches("resources").count() == chart_template::blocks(text).len());
 
     let is_in_template = lookup.desired.keys().all(|name| {
-        let live = json::container_resources(lookup.live.with_pods(), name).unwrap_or_default();
+        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
         live.is_empty() || templates.iter().any(|text| !matching_blocks(text, &live).is_empty())
     });
     !has_key && is_literal && is_in_template

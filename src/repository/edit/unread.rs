@@ -45,7 +45,7 @@ pub(super) fn doubt(
     current: &ContainerResources,
 ) -> Option<Doubt> {
     let has_live_values = current.iter().all(|(name, values)| {
-        json::container_resources(lookup.live.with_pods(), name).is_none_or(|live| live == *values)
+        json::container_resources(lookup.subject.live.with_pods(), name).is_none_or(|live| live == *values)
     });
     let note = unread.first().filter(|_| !has_live_values && !lookup.had_live_resources(source))?;
     Some(Doubt::UnreadInput { note: note.clone() })

@@ -13,6 +13,7 @@ use crate::core::model::suggestion::Hint;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::error::{SharedAmounts, Sharer};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Source;
@@ -59,23 +60,23 @@ impl Verifier<'_> {
     /// The output of the last build, and the index of the workload in it. If a chart cannot be rendered, its values
     /// stand in for the workload.
     fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
-        let release = self.lookup.live.release.as_ref();
+        let release = self.lookup.subject.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
-            let values = self.lookup.catalog.renderer.effective_values(snapshot, helm, release);
+            let values = self.lookup.subject.catalog.renderer.effective_values(snapshot, helm, release);
             return (Arc::new(Output::complete(vec![values])), Some(0));
         }
         let output = self.lookup.render(snapshot, build);
-        let position = self.lookup.workload_index(&output.objects);
+        let position = self.lookup.subject.workload_index(&output.objects);
         (output, position)
     }
 
     /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
     pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> EditVerdict {
-        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.lookup;
         let new_tree = Snapshot { edits, ..old_tree };
         let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return EditVerdict::Broken };
         let old_pipeline = &self.selected.resolved.comparable_with(&new_pipeline, catalog, old_tree);
-        let focus = self.lookup.definitions().union(edited).copied().collect();
+        let focus = self.lookup.subject.definitions().union(edited).copied().collect();
         let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
         let (old_output, _) = self.render_leaf(old_tree, &old_leaf);
         let has_lost_render = old_pipeline.incomplete_reason() != self.selected.resolved.incomplete_reason()
@@ -116,7 +117,7 @@ impl Verifier<'_> {
             Some(_) => {
                 catalog
                     .renderer
-                    .render_again(old_tree, &old_leaf, self.lookup.live.release.as_ref(), &old_output)
+                    .render_again(old_tree, &old_leaf, self.lookup.subject.live.release.as_ref(), &old_output)
                     .objects
             }
             None => old_output.objects.clone(),
@@ -143,7 +144,7 @@ impl Verifier<'_> {
         let accepts_copies =
             self.lookup.options.accepts_followers() && matches!(self.selected.resolved.leaf, Build::Helm(_));
         let copies = if accepts_copies { copies::take(&mut changes, before, workload) } else { BTreeSet::new() };
-        let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.workload.namespace);
+        let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.subject.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
         let drops_own_value = changes
@@ -208,7 +209,7 @@ impl Verifier<'_> {
 
     /// Whether the edit reaches every environment that the cluster may be.
     pub(crate) fn changes_twins(&self, edits: &Edits) -> bool {
-        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        let Lookup { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.lookup;
         let new_tree = Snapshot { edits, ..old_tree };
         let resources = |twin: &Pipeline| {
             let (output, position) = self.render_leaf(new_tree, &twin.resolve(catalog, new_tree).ok()?.leaf);

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::helmfile::set_in_template;
 use super::locations::EditLocation;
-use super::patches::Subject;
+use super::patches::AddedContainer;
 use super::target::Target;
 use super::verify::Verifier;
 use crate::core::model::resources::Resources;
@@ -43,10 +43,16 @@ impl Write<'_> {
         {
             // A new patch follows the kustomization that lists it.
             let example = location.setup.keys().find(|other| *other != file).unwrap_or(file);
-            let layout = verifier.lookup.catalog.layout_near(example);
+            let layout = verifier.lookup.subject.catalog.layout_near(example);
             let text = snapshot.text(file).unwrap_or_default();
-            let written =
-                addition.write(&text, &location.path, Subject { workload, container, block }, current, values, layout);
+            let written = addition.write(
+                &text,
+                &location.path,
+                AddedContainer { workload, container, block },
+                current,
+                values,
+                layout,
+            );
             written.map_err(|error| PlacementError::uneditable(error, file))?
         } else {
             set(verifier, snapshot, location, Content::Values(location.shape, values))?
@@ -91,7 +97,7 @@ fn set(
     };
 
     let is_template =
-        is_gotmpl(file) || is_parent_template || verifier.lookup.catalog.helmfiles.state_files.contains(file);
+        is_gotmpl(file) || is_parent_template || verifier.lookup.subject.catalog.helmfiles.state_files.contains(file);
     let text = snapshot.text(file).unwrap_or_default();
     let error = match editor(&text, &location.path, content) {
         Ok(edited) => return Ok(edited),
@@ -116,7 +122,7 @@ fn set_in_own_block(text: &str, location: &EditLocation, content: Content<'_>) -
 
 /// Whether a render shows all that an edit changes.
 fn is_rendered_whole(Verifier { lookup, selected, .. }: &Verifier<'_>) -> bool {
-    let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
+    let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
     selected.rendered.is_some() && lookup.render(lookup.snapshot, &leaf).incomplete_reason.is_none()
 }
 
@@ -124,5 +130,5 @@ fn is_rendered_whole(Verifier { lookup, selected, .. }: &Verifier<'_>) -> bool {
 pub(super) fn is_chart_template(Verifier { lookup, selected, .. }: &Verifier<'_>, file: &str) -> bool {
     matches!(selected.resolved.leaf, Build::Helm(_))
         && lookup.snapshot.files.is_chart_template(file)
-        && lookup.catalog.inputs(&selected.resolved.leaf).files.contains(file)
+        && lookup.subject.catalog.inputs(&selected.resolved.leaf).files.contains(file)
 }

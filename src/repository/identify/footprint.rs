@@ -39,8 +39,10 @@ impl Footprint {
 impl Lookup<'_> {
     /// The owners that the repository declares for the workload, innermost only.
     pub(crate) fn declared_owners(&self) -> Vec<Value> {
-        let resolve = |pipeline: Pipeline| pipeline.resolve(self.catalog, self.snapshot).ok();
-        self.owned_pipelines()
+        let resolve = |pipeline: Pipeline| pipeline.resolve(self.subject.catalog, self.snapshot).ok();
+        self.subject
+            .chain()
+            .pipelines(self.snapshot)
             .into_iter()
             .filter_map(resolve)
             .filter_map(|mut one| Some(one.parents.pop()?.owner))
@@ -50,10 +52,14 @@ impl Lookup<'_> {
     /// The manifests and kustomizations among which a workload is sought if no owner points to its source. The builds of
     /// a chart are left out: they are guessed from the installed values, which a branch changes.
     pub(crate) fn ownerless_candidates(&self) -> Vec<Pipeline> {
-        if self.live.release_name().is_some() && self.options.named_file().is_none() {
+        if self.subject.live.release_name().is_some() && self.options.named_file().is_none() {
             return Vec::new();
         }
-        let mut pipelines = if self.owned_pipelines().is_empty() { self.unowned_pipelines() } else { Vec::new() };
+        let mut pipelines = if self.subject.chain().pipelines(self.snapshot).is_empty() {
+            self.unowned_pipelines()
+        } else {
+            Vec::new()
+        };
         pipelines.retain(|pipeline| matches!(pipeline.root, Build::Manifests(_)));
         pipelines
     }
@@ -64,26 +70,26 @@ impl Lookup<'_> {
             return footprint;
         }
 
-        let mut pipelines = self.owned_pipelines();
-        let is_owner_known = self.live.owner().is_some_and(|owner| self.live.object(&owner).is_some());
+        let mut pipelines = self.subject.chain().pipelines(self.snapshot);
+        let is_owner_known = self.subject.live.owner().is_some_and(|owner| self.subject.live.object(&owner).is_some());
         if pipelines.is_empty() && (!is_owner_known || self.options.names_source()) {
             pipelines = self.unowned_pipelines();
             pipelines.extend(self.pipelines_without_entry(&pipelines));
-            footprint.files.extend(self.catalog.helmfiles.inputs.iter().cloned());
+            footprint.files.extend(self.subject.catalog.helmfiles.inputs.iter().cloned());
         }
         let declared = self.options.declared_release().map(|declared| self.possible_builds(declared).swap_remove(0));
         pipelines.extend(declared.map(|helm| Pipeline::of(Build::Helm(helm))));
         footprint.files.extend(self.files_with_owner_inputs());
-        let definitions = self.definitions();
+        let definitions = self.subject.definitions();
         for pipeline in pipelines {
-            let leaf = match pipeline.resolve(self.catalog, self.snapshot) {
+            let leaf = match pipeline.resolve(self.subject.catalog, self.snapshot) {
                 Ok(resolved) => {
-                    footprint.files.extend(self.override_files(&resolved));
+                    footprint.files.extend(self.subject.override_files(&resolved));
                     footprint.owners.extend(resolved.parents.last().map(|stage| stage.owner["spec"].clone()));
                     for stage in &resolved.parents {
-                        footprint.owner_files.extend(self.catalog.inputs(&stage.build).files.iter().cloned());
+                        footprint.owner_files.extend(self.subject.catalog.inputs(&stage.build).files.iter().cloned());
                     }
-                    narrow(self.catalog, &resolved.leaf, &definitions)
+                    narrow(self.subject.catalog, &resolved.leaf, &definitions)
                 }
                 // A parent cannot be rendered, so any of its files may matter.
                 Err(Some(_)) => pipeline.root,
@@ -92,7 +98,7 @@ impl Lookup<'_> {
             if matches!(leaf, Build::Unsupported(_)) {
                 footprint.files.extend(self.files_in_owner_paths());
             }
-            let inputs = self.catalog.inputs(&leaf);
+            let inputs = self.subject.catalog.inputs(&leaf);
             let targets = inputs.files.iter().map(|file| self.snapshot.files.resolve(file).to_owned());
             footprint.files.extend(inputs.files.iter().cloned().chain(targets));
             footprint.builds.push(leaf);
@@ -113,13 +119,13 @@ impl Lookup<'_> {
 
     /// The files in the directories that the live owners sync.
     fn files_in_owner_paths(&self) -> Vec<String> {
-        let paths = self.live.owner_paths();
+        let paths = self.subject.live.owner_paths();
         paths.iter().flat_map(|path| self.snapshot.files.under(path)).map(str::to_owned).collect()
     }
 
     /// The files that may define a ConfigMap or Secret from which a live owner of Flux takes variables or values.
     fn files_with_owner_inputs(&self) -> Vec<String> {
-        let references = self.live.owners.iter().flat_map(|owner| {
+        let references = self.subject.live.owners.iter().flat_map(|owner| {
             items(&owner["spec"]["postBuild"]["substituteFrom"]).iter().chain(items(&owner["spec"]["valuesFrom"]))
         });
         let mut files = Vec::new();

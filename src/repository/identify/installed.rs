@@ -1,11 +1,11 @@
 //! What the installed values and resources say about a source, and about an edit of it.
 
-use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::Source;
 use super::guess::facts::contradictions;
 use crate::core::model::resources::ResourceKey;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::Doubt;
 use crate::repository::files::{Edits, Snapshot};
@@ -30,7 +30,7 @@ impl Lookup<'_> {
             return None;
         }
 
-        let mut revisions = self.deployable_revisions(std::slice::from_ref(file));
+        let mut revisions = DeployHistory::of(self.subject).deployable(std::slice::from_ref(file));
         revisions.extend(self.options.take_out.as_ref().map(|take_out| take_out.base_files.clone()));
         let mut deployable = revisions.iter().filter_map(|revision| self.values_in(source, revision));
         if deployable.any(|values| !paths.iter().any(|path| differs_at(path, &values, installed.config))) {
@@ -47,7 +47,7 @@ impl Lookup<'_> {
 
     fn values_in(&self, source: &Source, edits: &Edits) -> Option<Value> {
         let snapshot = Snapshot { edits, ..self.snapshot };
-        let Build::Helm(helm) = source.pipeline.resolve(self.catalog, snapshot).ok()?.leaf else { return None };
+        let Build::Helm(helm) = source.pipeline.resolve(self.subject.catalog, snapshot).ok()?.leaf else { return None };
         Some(user_values(snapshot, &helm))
     }
 
@@ -59,29 +59,16 @@ impl Lookup<'_> {
             rendered.is_some_and(|rendered| {
                 let mut names = self.desired.keys();
                 names.all(|name| {
-                    json::container_resources(&rendered, name) == json::container_resources(&self.live.workload, name)
+                    json::container_resources(&rendered, name)
+                        == json::container_resources(&self.subject.live.workload, name)
                 })
             })
         };
-        self.live.operated.is_none()
-            && self.deployable_revisions(&self.files_of(&source.resolved)).iter().any(has_live_resources)
-    }
-
-    /// The values that a file has had on the deployed branch, from a month before the workload's last deploy.
-    pub(crate) fn recent_values(&self, file: &str) -> Vec<Value> {
-        let deployed_at = self.live.deployed_at();
-        let since = deployed_at.checked_sub(SignedDuration::from_hours(30 * 24)).unwrap_or(Timestamp::MIN);
-        self.values_since(file, since)
-    }
-
-    pub(crate) fn values_since(&self, file: &str, since: Timestamp) -> Vec<Value> {
-        let revisions = self.deployed_branch().revisions(&[file.to_owned()], since, self.live.deployed_at());
-        revisions.iter().map(|edits| Snapshot { edits, ..self.snapshot }.values(file)).collect()
-    }
-
-    /// The file at the tip of the deployed branch. No release has an edit of the checked-out branch yet.
-    pub(crate) fn deployed_values(&self, file: &str) -> Value {
-        Snapshot { edits: &self.deployed_branch().contents, ..self.snapshot }.values(file)
+        self.subject.live.operated.is_none()
+            && DeployHistory::of(self.subject)
+                .deployable(&self.files_of(&source.resolved))
+                .iter()
+                .any(has_live_resources)
     }
 
     /// Whether no other file supplies an installed value that this one lacks.
@@ -100,7 +87,7 @@ impl Lookup<'_> {
     /// A release that `--set` has made equal to another environment leaves no trace, once Helm has dropped its revisions.
     pub(super) fn lookalike_note(&self, leaf: &Build) -> Option<String> {
         let Build::Helm(helm) = leaf else { return None };
-        if self.options.names_source() || self.options.allow_shared || self.live.owner().is_some() {
+        if self.options.names_source() || self.options.allow_shared || self.subject.live.owner().is_some() {
             return None;
         }
 

@@ -24,6 +24,7 @@ use super::error::PlacementError;
 use super::files::{Edits, Snapshot};
 use super::render::build::Build;
 use super::{NamedBy, PlacementOptions};
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::error::Absence;
 use crate::repository::live::GitOpsOwner;
 
@@ -34,19 +35,19 @@ impl Lookup<'_> {
         let lookup = Lookup { options, ..*self };
         if let Some(repository) = lookup.unrelated_repository() {
             let cause = Absence::SyncedElsewhere { repository: repository.to_owned() };
-            return Err(PlacementError::Absent { workload: self.workload.clone(), cause });
+            return Err(PlacementError::Absent { workload: self.subject.workload.clone(), cause });
         }
 
         // Nothing is compared with the cluster if its owner leads to one source.
         if !options.names_source()
-            && self.owned_pipelines().len() == 1
+            && self.subject.chain().pipelines(self.snapshot).len() == 1
             && let Ok(source) = lookup.select()
             && source.is_named_by_owner
         {
             return Ok(source);
         }
 
-        let deployed = self.deployed_branch();
+        let deployed = DeployHistory::of(self.subject).branch;
         match lookup.choose_in(&deployed.contents) {
             // The deployed branch may lack the source, or a correction of it. Its revisions still count as rivals.
             Err(_) if !deployed.contents.is_empty() => lookup.choose_in(&Edits::new()),
@@ -56,9 +57,10 @@ impl Lookup<'_> {
 
     /// The other repository that deploys the workload, unless the user names a source, or this one declares the owner.
     fn unrelated_repository(&self) -> Option<&str> {
-        let mut owners = self.live.owners.iter().filter_map(GitOpsOwner::from_object);
-        let repository = self.live.other_repository.as_deref().filter(|_| !self.options.names_source())?;
-        (!owners.any(|owner| self.catalog.owners.iter().any(|declared| declared.is(&owner)))).then_some(repository)
+        let mut owners = self.subject.live.owners.iter().filter_map(GitOpsOwner::from_object);
+        let repository = self.subject.live.other_repository.as_deref().filter(|_| !self.options.names_source())?;
+        (!owners.any(|owner| self.subject.catalog.owners.iter().any(|declared| declared.is(&owner))))
+            .then_some(repository)
     }
 
     /// Chooses the source in one revision, and follows it into this snapshot.
@@ -92,7 +94,7 @@ impl Lookup<'_> {
         }
 
         // Such an entry may be another cluster's, so it never breaks a tie.
-        let is_environment_known = self.live.owner().is_some() || self.live.release.is_some();
+        let is_environment_known = self.subject.live.owner().is_some() || self.subject.live.release.is_some();
         let entry = PlacementOptions { named_by: Some(NamedBy::Entry), ..named.clone() };
         match search() {
             Err(error @ PlacementError::Ambiguous { .. }) => Err(error),
@@ -103,7 +105,8 @@ impl Lookup<'_> {
     }
 
     fn reads_named_file_in(&self, source: &Source) -> bool {
-        let reads = |file| source.resolved.builds().any(|build| self.catalog.inputs(build).files.contains(file));
+        let reads =
+            |file| source.resolved.builds().any(|build| self.subject.catalog.inputs(build).files.contains(file));
         self.options.named_file().is_some_and(reads)
     }
 
@@ -139,7 +142,7 @@ impl Lookup<'_> {
     }
 
     fn select_again(&self, earlier: &Pipeline) -> Result<Source, PlacementError> {
-        let owned = self.owned_pipelines();
+        let owned = self.subject.chain().pipelines(self.snapshot);
         let same = owned.iter().filter(|pipeline| pipeline.label() == earlier.label()).cloned().collect::<Vec<_>>();
         if !same.is_empty() {
             return self.select_among(same);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::lookup::Lookup;
 
 use super::Basis;
@@ -41,19 +42,20 @@ pub enum Question {
 impl Lookup<'_> {
     /// `None` if the error is not about the choice of a source, or if no flag could name it.
     pub(crate) fn question_after(&self, error: &PlacementError) -> Option<Question> {
-        let deployed = self.deployed_branch();
+        let deployed = DeployHistory::of(self.subject).branch;
         Lookup { snapshot: Snapshot { edits: &deployed.contents, ..self.snapshot }, ..*self }.question(error)
     }
 
     fn question(&self, error: &PlacementError) -> Option<Question> {
-        if let Some(chart) = self.chart_behind_plugin().filter(|_| !self.options.names_source()) {
+        if let Some(chart) = self.subject.chart_behind_plugin().filter(|_| !self.options.names_source()) {
             let release = self.release_identity(None).qualified_name();
             return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
         }
 
         if matches!(error, PlacementError::Unrenderable { .. })
             && !self.options.names_source()
-            && let Some(path) = self.select().ok().and_then(|source| self.path_behind_plugin(&source.resolved.leaf))
+            && let Some(path) =
+                self.select().ok().and_then(|source| self.subject.path_behind_plugin(&source.resolved.leaf))
         {
             return Some(Question::BehindPlugin { path });
         }
@@ -66,7 +68,7 @@ impl Lookup<'_> {
             PlacementError::Ambiguous { files, .. } => files.clone(),
             _ if self.options.names_source() => return None,
             PlacementError::Absent { cause: Absence::NotRendered { .. }, .. } | PlacementError::Unrenderable { .. }
-                if !self.owned_pipelines().is_empty() =>
+                if !self.subject.chain().pipelines(self.snapshot).is_empty() =>
             {
                 return None;
             }
@@ -78,12 +80,12 @@ impl Lookup<'_> {
             _ => return None,
         };
 
-        let owner = self.live.owner();
+        let owner = self.subject.live.owner();
         let has_rivals = matches!(error, PlacementError::Ambiguous { .. } | PlacementError::Unconfirmed { .. });
-        if !self.owned_pipelines().is_empty() {
+        if !self.subject.chain().pipelines(self.snapshot).is_empty() {
             return has_rivals.then_some(Question::File { owner, choices: files });
         }
-        if !self.helmfile_releases().is_empty() {
+        if !self.subject.helmfile_releases().is_empty() {
             let choices = self.possible_environments();
             // One environment may stand for several, through a variable in a path.
             let is_within_one = choices.len() == 1 && !files.is_empty();
@@ -93,7 +95,7 @@ impl Lookup<'_> {
                 Question::Environment { choices }
             });
         }
-        if has_rivals && !self.live.is_installed_by_helm() && !self.definitions().is_empty() {
+        if has_rivals && !self.subject.live.is_installed_by_helm() && !self.subject.definitions().is_empty() {
             return Some(Question::File { owner, choices: self.possible_manifests() });
         }
         self.release_question()
@@ -105,7 +107,7 @@ impl Lookup<'_> {
         let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
         let possible = self.possible_environments();
 
-        let mut own = self.helmfile_releases();
+        let mut own = self.subject.helmfile_releases();
         own.retain(|release| id.map_or_else(|| possible.contains(&release.environment.name), |id| release.is(id)));
         prefer(
             &mut own,
@@ -129,16 +131,19 @@ impl Lookup<'_> {
         let named = Lookup { options: &options, ..*self }.select().ok()?;
         let is_overlay = matches!(named.resolved.leaf, Build::Manifests(_));
         (is_overlay && named.doubts.is_empty())
-            .then(|| Question::File { owner: self.live.owner(), choices: vec![path] })
+            .then(|| Question::File { owner: self.subject.live.owner(), choices: vec![path] })
     }
 
     fn release_question(&self) -> Option<Question> {
-        let mut charts = self.local_charts();
+        let mut charts = self.subject.local_charts();
         // Argo CD leaves no trace of a chart that sets no label.
-        if self.live.release.is_none() && self.live.chart_label().is_none() && self.live.owner().is_some() {
-            charts = self.catalog.charts(|chart| chart["type"] != "library");
+        if self.subject.live.release.is_none()
+            && self.subject.live.chart_label().is_none()
+            && self.subject.live.owner().is_some()
+        {
+            charts = self.subject.catalog.charts(|chart| chart["type"] != "library");
         }
-        if charts.is_empty() && !self.live.is_installed_by_helm() {
+        if charts.is_empty() && !self.subject.live.is_installed_by_helm() {
             return None;
         }
 
@@ -169,7 +174,9 @@ impl Lookup<'_> {
         let mut layers = vec![file.to_owned()];
         for directory in ancestors(file).chain([""]) {
             let beside = files.under(directory).filter(|other| folder(other) == directory && looks_shared(other));
-            for common in beside.filter(|other| self.catalog.may_be_values(other) && !files.is_default_values(other)) {
+            for common in
+                beside.filter(|other| self.subject.catalog.may_be_values(other) && !files.is_default_values(other))
+            {
                 let values = installed.values_of(common);
                 if json::leaves(&values).keys().all(|path| !json::get(installed.config, path).is_null()) {
                     layers.insert(0, common.to_owned());
@@ -181,8 +188,8 @@ impl Lookup<'_> {
 
     /// The manifests and kustomizations that render the workload. A base counts too, because it may have been applied.
     fn possible_manifests(&self) -> Vec<String> {
-        let catalog = self.catalog;
-        let definitions = self.definitions().into_iter();
+        let catalog = self.subject.catalog;
+        let definitions = self.subject.definitions().into_iter();
         let all = definitions.flat_map(|file| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file)));
 
         let mut rendered = Vec::new();

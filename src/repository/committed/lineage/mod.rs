@@ -22,6 +22,7 @@ use super::objects::ObjectPair;
 use super::{CommitFiles, SourceQuery, settings, template};
 use crate::repository::deploy::health_check_timeout;
 use crate::repository::discovery::application_set::is_application_set;
+use crate::repository::discovery::chain::OwnerChain;
 use crate::repository::discovery::owner::{application_sources, refers_to};
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::json::{self, items, string};
@@ -117,7 +118,7 @@ impl Comparison<'_> {
     fn lineage(&self) -> Lineage {
         let live = &self.query.live;
         let catalog = &self.base.catalog;
-        let pipelines = self.base.lookup(self.query, &self.query.live_values()).owned_pipelines();
+        let pipelines = OwnerChain { catalog, live }.pipelines(self.base.snapshot());
         let mut lineage =
             Lineage { pipelines, objects: live.owners.clone(), unrendered: Vec::new(), uses_release_values: false };
         for resolved in lineage.pipelines.iter().filter_map(|one| one.resolve(catalog, self.base.snapshot()).ok()) {

@@ -62,7 +62,7 @@ impl Lookup<'_> {
     ) -> Result<Source, PlacementError> {
         let first_origin = pipelines.first().map(Pipeline::label);
         let (mut sources, mut failures) = self.render_candidates(pipelines);
-        let workload = self.workload.clone();
+        let workload = self.subject.workload.clone();
         let unrenderable = |failures: &[RenderFailure]| {
             Some(PlacementError::Unrenderable { workload: workload.clone(), reason: failures.first()?.reason.clone() })
         };
@@ -77,7 +77,7 @@ impl Lookup<'_> {
             let named_files = self.snapshot.files.under(path).filter(|_| named == path).chain([named.as_str()]);
             let named_files = named_files.collect::<Vec<_>>();
             let reads_named = |build: &Build| {
-                let inputs = self.catalog.inputs(build);
+                let inputs = self.subject.catalog.inputs(build);
                 named_files.iter().any(|file| inputs.files.contains(*file))
             };
             sources.retain(|source| source.resolved.builds().any(reads_named));
@@ -96,7 +96,7 @@ impl Lookup<'_> {
 
     /// The first file that names the workload, and that does not parse. A template need not.
     fn unreadable_manifest(&self) -> Option<Absence> {
-        let words = [self.workload.kind.name(), &self.workload.name];
+        let words = [self.subject.workload.kind.name(), &self.subject.workload.name];
         let mut texts = self.snapshot.files.texts().filter(|(file, text)| is_yaml(file) && !text.contains("{{"));
         texts.find_map(|(file, text)| {
             let error = tree::parse(Some(text).filter(|text| words.iter().all(|word| text.contains(word)))?).err()?;
@@ -105,10 +105,10 @@ impl Lookup<'_> {
     }
 
     fn why_no_candidate(&self) -> Absence {
-        if let Some(owner) = self.live.owner() {
+        if let Some(owner) = self.subject.live.owner() {
             return Absence::OtherRepository { owner: owner.to_string() };
         }
-        let Some(release) = self.live.release_name().map(str::to_owned) else {
+        let Some(release) = self.subject.live.release_name().map(str::to_owned) else {
             return self.unreadable_manifest().unwrap_or(Absence::NoManifest);
         };
         match self.installed_values() {
@@ -122,7 +122,7 @@ impl Lookup<'_> {
     fn render_candidates(&self, pipelines: Vec<Pipeline>) -> (Vec<Source>, Vec<RenderFailure>) {
         let (mut candidates, mut sources, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         for pipeline in pipelines {
-            match pipeline.resolve(self.catalog, self.snapshot) {
+            match pipeline.resolve(self.subject.catalog, self.snapshot) {
                 Ok(resolved) => {
                     // Every parent stage rendered its owner, even if its output is incomplete.
                     let is_approximated = true;
@@ -142,13 +142,15 @@ impl Lookup<'_> {
         }
         self.drop_other_charts(&mut candidates);
         // A chart that cannot be rendered remains a candidate only if an owner, a release or the user points to it.
-        let is_identified = self.live.owner().is_some() || self.live.release.is_some() || self.options.names_chart();
-        let definitions = self.definitions();
+        let is_identified =
+            self.subject.live.owner().is_some() || self.subject.live.release.is_some() || self.options.names_chart();
+        let definitions = self.subject.definitions();
         for (resolved, pipeline) in candidates {
-            let leaf = narrow(self.catalog, &resolved.leaf, &definitions);
+            let leaf = narrow(self.subject.catalog, &resolved.leaf, &definitions);
             let output = self.render(self.snapshot, &leaf);
-            let rendered = self.workload_index(&output.objects).map(|index| output.objects[index].clone());
-            let is_in_other_namespace = rendered.is_none() && output.objects.iter().any(|object| self.is_named(object));
+            let rendered = self.subject.workload_index(&output.objects).map(|index| output.objects[index].clone());
+            let is_in_other_namespace =
+                rendered.is_none() && output.objects.iter().any(|object| self.subject.is_named(object));
             let reason = output.incomplete_reason.as_ref().filter(|_| !is_in_other_namespace);
             failures.extend(
                 reason.map(|reason| RenderFailure::new(&pipeline, Some(&resolved), reason, rendered.is_some())),
@@ -164,12 +166,12 @@ impl Lookup<'_> {
     /// Of the charts of one Application, keeps those that the workload's label names. The label may be that of a
     /// subchart, so the others stay if the named ones render without the workload.
     fn drop_other_charts(&self, candidates: &mut Vec<(ResolvedPipeline, Pipeline)>) {
-        let Some(label) = self.live.chart_label() else { return };
+        let Some(label) = self.subject.live.chart_label() else { return };
         let is_named = |build: &Build| pulled_name(build).is_some_and(|name| is_name_with_version(label, name));
         let is_other = |build: &Build| pulled_name(build).is_some() && !is_named(build);
         let may_have_workload = |build: &Build| {
             let output = self.render(self.snapshot, build);
-            output.incomplete_reason.is_some() || self.workload_index(&output.objects).is_some()
+            output.incomplete_reason.is_some() || self.subject.workload_index(&output.objects).is_some()
         };
 
         let mut leaves = candidates.iter().map(|(resolved, _)| &resolved.leaf);
@@ -191,13 +193,13 @@ impl Lookup<'_> {
             _ => Value::Bool(false),
         });
 
-        sources.sort_by_cached_key(|source| self.catalog.is_parked(&source.pipeline));
+        sources.sort_by_cached_key(|source| self.subject.catalog.is_parked(&source.pipeline));
         let copies = sources.split_off(1).into_iter();
         let (copies, others) = copies.partition::<Vec<_>, _>(|other| {
-            self.catalog.is_parked_copy(&other.pipeline, &sources[0].pipeline, self.snapshot)
+            self.subject.catalog.is_parked_copy(&other.pipeline, &sources[0].pipeline, self.snapshot)
         });
         // If all are parked, any of them may be the one in use.
-        if self.catalog.is_parked(&sources[0].pipeline) {
+        if self.subject.catalog.is_parked(&sources[0].pipeline) {
             sources[0].twins.extend(copies.into_iter().map(|copy| copy.pipeline));
         }
         sources.extend(others);
@@ -207,7 +209,7 @@ impl Lookup<'_> {
         if is_one_edit && self.options.allow_shared {
             return Ok(sources.swap_remove(0));
         }
-        let workload = self.workload.clone();
+        let workload = self.subject.workload.clone();
         if sources.len() > 1 {
             let origins = sources.iter().map(|source| source.pipeline.label()).collect();
             let possible = sources.iter().filter(|_| remaining == Remaining::Possible);
@@ -224,7 +226,8 @@ impl Lookup<'_> {
     /// A file that selects `source` among `all` when it is named with a flag.
     fn selecting_file(&self, source: &Source, all: &[Source]) -> Option<String> {
         if let Some(id) = source.resolved.leaf.helmfile() {
-            return self.distinguishing_file(self.catalog.helmfiles.releases.iter().find(|release| release.is(id))?);
+            return self
+                .distinguishing_file(self.subject.catalog.helmfiles.releases.iter().find(|release| release.is(id))?);
         }
         let labels = |source: &Source| source.resolved.builds().map(Build::label).collect::<Vec<_>>();
         let is_own = |label: &String| all.iter().filter(|other| labels(other).contains(label)).count() == 1;
@@ -239,7 +242,7 @@ impl Lookup<'_> {
         failures: &'f [RenderFailure],
     ) -> Option<&'f RenderFailure> {
         // The repository does not declare the owner, so the builds come from its live spec and have no alternative.
-        if selected.hops.is_empty() && !self.live.owners.is_empty() {
+        if selected.hops.is_empty() && !self.subject.live.owners.is_empty() {
             return None;
         }
         let is_selected_complete = failures.iter().all(|failure| failure.pipeline != *selected);
@@ -248,13 +251,13 @@ impl Lookup<'_> {
             let is_alternative = failure.pipeline.source_index() == selected.source_index();
             is_alternative
                 && (is_selected_complete || !failure.is_approximated)
-                && !self.catalog.is_parked_copy(&failure.pipeline, selected, self.snapshot)
+                && !self.subject.catalog.is_parked_copy(&failure.pipeline, selected, self.snapshot)
         })
     }
 
     fn lasting_owner_mismatch(&self, pipeline: &Pipeline, resolved: &ResolvedPipeline) -> Mismatch {
         let mismatch = self.lasting_mismatch(&self.files_of(resolved), |then| {
-            Some(then.owner_mismatch(&pipeline.resolve(then.catalog, then.snapshot).ok()?))
+            Some(then.owner_mismatch(&pipeline.resolve(then.subject.catalog, then.snapshot).ok()?))
         });
         mismatch.unwrap_or_default()
     }
@@ -262,7 +265,7 @@ impl Lookup<'_> {
     /// Compares a pipeline with the live owners and the installed release.
     fn owner_mismatch(&self, resolved: &ResolvedPipeline) -> Mismatch {
         let mut mismatch = Mismatch::default();
-        for (index, live) in self.live.chain().enumerate() {
+        for (index, live) in self.subject.live.chain().enumerate() {
             let identity = GitOpsOwner::from_object(live);
             let stage = resolved.parents.iter().find(|stage| identity.as_ref().is_some_and(|own| own.is(&stage.owner)));
             let declared = stage.map(|stage| self.settings_of(&stage.owner)).unwrap_or_default();
@@ -279,7 +282,7 @@ impl Lookup<'_> {
 
     /// What an owner renders, and where to.
     fn settings_of(&self, owner: &Value) -> Value {
-        let builds = self.catalog.source_resolver.builds(self.snapshot.files, owner, &[]);
+        let builds = self.subject.catalog.source_resolver.builds(self.snapshot.files, owner, &[]);
         json!([owner["spec"]["destination"], builds.iter().flatten().map(build_settings).collect::<Value>()])
     }
 }

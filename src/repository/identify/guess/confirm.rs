@@ -26,7 +26,11 @@ impl Lookup<'_> {
         if self.options.named_file().is_none() {
             if let Some(rival) = self.former_rival(&selected.resolved.leaf) {
                 let origins = vec![selected.pipeline.label(), rival];
-                return Err(PlacementError::Ambiguous { workload: self.workload.clone(), origins, files: Vec::new() });
+                return Err(PlacementError::Ambiguous {
+                    workload: self.subject.workload.clone(),
+                    origins,
+                    files: Vec::new(),
+                });
             }
             doubts.extend(self.without_installed_values(&selected));
             doubts.extend(self.possible_base(&selected));
@@ -35,16 +39,16 @@ impl Lookup<'_> {
         }
 
         let selected = selected.doubted(doubts);
-        selected.doubts.check(selected.basis, self.workload, &selected.pipeline.label())?;
+        selected.doubts.check(selected.basis, self.subject.workload, &selected.pipeline.label())?;
         Ok(selected)
     }
 
     /// Without the installed values, only equal resources suggest that nothing overrides the chart's files.
     fn without_installed_values(&self, selected: &Source) -> Option<Doubt> {
         let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
-        let rendered = selected.rendered.as_ref().filter(|_| is_chart && self.live.release.is_none())?;
+        let rendered = selected.rendered.as_ref().filter(|_| is_chart && self.subject.live.release.is_none())?;
 
-        let [in_git, live] = [rendered, &self.live.workload].map(|workload| {
+        let [in_git, live] = [rendered, &self.subject.live.workload].map(|workload| {
             json::containers(workload).map(|(_, one)| json::resources(&one["resources"])).collect::<Vec<_>>()
         });
         Some(if in_git == live { Doubt::InstalledValuesUnreadable } else { Doubt::UnreadableValuesSetResources })
@@ -75,7 +79,7 @@ impl Lookup<'_> {
 
         let mut rivals = self.formerly_equal_files();
         rivals.push(chosen);
-        drop_files_of_other_releases(&mut rivals, self.release_name(), &self.live.release_names);
+        drop_files_of_other_releases(&mut rivals, self.subject.release_name(), &self.subject.live.release_names);
         rivals.into_iter().find(|file| file != chosen).map(str::to_owned)
     }
 
@@ -89,11 +93,11 @@ impl Lookup<'_> {
 
     /// Names a base that may have been applied directly, in which case its overlays are other environments.
     fn possible_base(&self, selected: &Source) -> Option<Doubt> {
-        selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
-        let (inputs, label) = (self.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
-        let readers = self.definitions().into_iter().flat_map(|file| self.catalog.readers(file));
+        selected.rendered.as_ref().filter(|_| self.subject.live.workload["spec"].is_object())?;
+        let (inputs, label) = (self.subject.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
+        let readers = self.subject.definitions().into_iter().flat_map(|file| self.subject.catalog.readers(file));
         let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
-        let live = &self.live.workload;
+        let live = &self.subject.live.workload;
         bases.find_map(|file| {
             let base = self.rendered_by(&Pipeline::of(Build::of_file(file)))?;
             let overlay = selected.rendered.clone()?;
@@ -112,7 +116,7 @@ impl Lookup<'_> {
     /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
     fn label_mismatch(&self, selected: &Source) -> Option<Doubt> {
         let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
-        let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
+        let [rendered, live] = [selected.rendered.as_ref()?, &self.subject.live.workload]
             .map(|workload| &json::template(workload)["metadata"]["labels"]);
         (live.is_object() && contradictions(rendered, live) > 0).then_some(Doubt::PodLabelsDiffer { origin })
     }

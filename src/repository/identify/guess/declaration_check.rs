@@ -75,8 +75,9 @@ impl Lookup<'_> {
     /// Returns why an edit is not verified.
     pub(super) fn check_declared_release(&self, helm: &HelmBuild) -> Result<Option<Doubt>, PlacementError> {
         let is_checkout = self.snapshot.edits.is_empty();
-        let declaration = format!("{:?} {:?} {:?} {is_checkout}", self.live.release_key(), helm.namespace, helm.files);
-        self.catalog.findings.check(declaration, self.workload, || self.examine(helm))
+        let declaration =
+            format!("{:?} {:?} {:?} {is_checkout}", self.subject.live.release_key(), helm.namespace, helm.files);
+        self.subject.catalog.findings.check(declaration, self.subject.workload, || self.examine(helm))
     }
 
     fn examine(&self, helm: &HelmBuild) -> Finding {
@@ -114,7 +115,7 @@ impl Lookup<'_> {
         rival: String,
     ) -> PlacementError {
         let fields = field_list(&own.fields() - &other.fields());
-        PlacementError::OtherEnvironment { workload: self.workload.to_string(), origin, fields, rival }
+        PlacementError::OtherEnvironment { workload: self.subject.workload.to_string(), origin, fields, rival }
     }
 
     /// Compares a build with the installed values, or else its render with the workload. `None` if neither is possible.
@@ -122,9 +123,12 @@ impl Lookup<'_> {
         if let Some(installed) = self.installed_values() {
             return Some(Mismatch::between(&user_values(self.snapshot, helm), installed.config));
         }
-        self.live.workload.get("spec")?;
-        let output = self.catalog.renderer.render(self.snapshot, &Build::Helm(helm.clone()), None);
-        Some(Mismatch::of_workload(&output.objects[self.workload_index(&output.objects)?], &self.live.workload))
+        self.subject.live.workload.get("spec")?;
+        let output = self.subject.catalog.renderer.render(self.snapshot, &Build::Helm(helm.clone()), None);
+        Some(Mismatch::of_workload(
+            &output.objects[self.subject.workload_index(&output.objects)?],
+            &self.subject.live.workload,
+        ))
     }
 
     /// The fields that have a value of the last tracked file in git, and another one in the cluster.
@@ -160,7 +164,9 @@ impl Lookup<'_> {
         let label = Build::Helm(helm.clone()).label();
         let near = helm.files.iter().chain([&label]).flat_map(|file| files.under(folder(folder(folder(file)))));
         let mut near = near.collect::<BTreeSet<_>>();
-        near.retain(|file| !helm.files.iter().any(|declared| declared == file) && self.catalog.may_be_values(file));
+        near.retain(|file| {
+            !helm.files.iter().any(|declared| declared == file) && self.subject.catalog.may_be_values(file)
+        });
         near.retain(|file| !files.is_default_values(file) && !file.ends_with("Chart.yaml"));
 
         let mut near = Vec::from_iter(near);

@@ -33,7 +33,7 @@ impl<'a> Lookup<'a> {
         let Build::Helm(helm) = &selected.resolved.leaf else { return selected };
         let shares_values =
             |release: &&Release| helm.files.last().map_or(release.chart == helm.chart, |file| release.reads(file));
-        if let Some(release) = self.helmfile_releases().into_iter().find(shares_values) {
+        if let Some(release) = self.subject.helmfile_releases().into_iter().find(shares_values) {
             selected.doubts.add(Doubt::OtherHelmfileEnvironment { release: release.label() });
         }
         selected
@@ -63,7 +63,7 @@ impl<'a> Lookup<'a> {
     ) -> Result<(), PlacementError> {
         drop_unused(&mut all);
         let Some(first) = declared.first() else {
-            let release = self.release_name().to_owned();
+            let release = self.subject.release_name().to_owned();
             return Err(PlacementError::UnknownEnvironment {
                 release,
                 environment: environment.to_owned(),
@@ -85,7 +85,7 @@ impl<'a> Lookup<'a> {
             None if !all.is_empty() && rival_of(&all, declared).is_some() => Finding::Confirmed,
             None => Finding::Neutral,
         };
-        self.catalog.findings.check(declaration, self.workload, || finding).map(drop)
+        self.subject.catalog.findings.check(declaration, self.subject.workload, || finding).map(drop)
     }
 
     /// The environments of the workload's release that no fact contradicts.
@@ -100,7 +100,7 @@ impl<'a> Lookup<'a> {
 
     fn reads_named_file(&self, release: &Release) -> bool {
         let Some(path) = self.options.named_file() else { return true };
-        let inputs = self.catalog.inputs(&self.pipeline(release).root);
+        let inputs = self.subject.catalog.inputs(&self.pipeline(release).root);
         inputs.files.iter().any(|file| file == path || file.starts_with(&format!("{path}/")))
     }
 
@@ -111,11 +111,11 @@ impl<'a> Lookup<'a> {
         mut all: Vec<Candidate<'a>>,
     ) -> Result<Source, PlacementError> {
         drop_unused(&mut all);
-        if self.live.release.is_none() {
+        if self.subject.live.release.is_none() {
             return self.select_among(candidates.iter().map(|candidate| self.pipeline(candidate.release)).collect());
         }
 
-        let workload = self.workload.clone();
+        let workload = self.subject.workload.clone();
         let remaining = keep_possible(&mut candidates);
         self.prefer_equal(
             &mut candidates,
@@ -129,7 +129,7 @@ impl<'a> Lookup<'a> {
         let first = candidates[0].release;
         let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
         let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
-        doubts.check(Basis::of(self.options, false), self.workload, &first.label())?;
+        doubts.check(Basis::of(self.options, false), self.subject.workload, &first.label())?;
 
         let mut twins = candidates.iter().map(|candidate| self.pipeline(candidate.release)).collect::<Vec<_>>();
         if twins.len() > 1 && !self.options.allow_shared {
@@ -144,7 +144,7 @@ impl<'a> Lookup<'a> {
 
     /// A file that `release` reads, and that the same release does not read in any other environment.
     pub(in crate::repository::identify) fn distinguishing_file(&self, release: &Release) -> Option<String> {
-        let releases = self.helmfile_releases();
+        let releases = self.subject.helmfile_releases();
         let is_own = |file: &String| {
             let mut others = releases.iter().filter(|other| !other.may_be_unused && !std::ptr::eq(**other, release));
             !others.any(|other| other.reads(file))
@@ -153,11 +153,16 @@ impl<'a> Lookup<'a> {
     }
 
     fn pipeline(&self, release: &Release) -> Pipeline {
-        Pipeline::of(Build::Helm(release.build(self.snapshot, self.release_name(), &self.workload.namespace)))
+        Pipeline::of(Build::Helm(release.build(
+            self.snapshot,
+            self.subject.release_name(),
+            &self.subject.workload.namespace,
+        )))
     }
 
     fn helmfile_candidates(&self) -> Vec<Candidate<'a>> {
-        let mut all = self.helmfile_releases().into_iter().map(|release| self.compare(release)).collect::<Vec<_>>();
+        let mut all =
+            self.subject.helmfile_releases().into_iter().map(|release| self.compare(release)).collect::<Vec<_>>();
 
         // A value from outside git may replace a placeholder that all environments have.
         let used =
@@ -175,7 +180,11 @@ impl<'a> Lookup<'a> {
         let files = Vec::from_iter(release.inputs());
         let Some(installed) = self.installed_values() else {
             let mismatch = self.lasting_mismatch(&files, |then| {
-                then.mismatch_of(&release.build(then.snapshot, self.release_name(), &self.workload.namespace))
+                then.mismatch_of(&release.build(
+                    then.snapshot,
+                    self.subject.release_name(),
+                    &self.subject.workload.namespace,
+                ))
             });
             let is_known = mismatch.is_some();
             return Candidate { release, is_consistent: true, is_known, mismatch: mismatch.unwrap_or_default() };

@@ -19,6 +19,7 @@ use super::facts::{contradictions, is_resource, is_volatile};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, is_well_formed, json_documents};
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Edits, Snapshot, base_name, is_gotmpl, is_manifest};
 use crate::repository::json::{self, JsonPath, differences, last_key, leaves, merge_maps};
@@ -174,7 +175,7 @@ impl<'a> InstalledValues<'a> {
 
 impl<'a> Lookup<'a> {
     pub(in crate::repository::identify) fn installed_values(&self) -> Option<InstalledValues<'a>> {
-        let release = self.live.release.as_ref()?;
+        let release = self.subject.live.release.as_ref()?;
         Some(InstalledValues {
             snapshot: self.snapshot,
             config: &release["config"],
@@ -184,7 +185,7 @@ impl<'a> Lookup<'a> {
 
     /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
     pub(super) fn has_equalled(&self, file: &String) -> bool {
-        let revisions = self.deployable_revisions(std::slice::from_ref(file));
+        let revisions = DeployHistory::of(self.subject).deployable(std::slice::from_ref(file));
         revisions.iter().chain([self.snapshot.edits]).any(|revision| self.is_equal_in(revision, file))
     }
 
@@ -196,10 +197,10 @@ impl<'a> Lookup<'a> {
             return Vec::new();
         }
 
-        let mut changed = self.deployed_branch().changed_since(self.live.deployed_at());
-        changed.retain(|file| self.catalog.may_be_values(file) && !files.is_default_values(file));
+        let mut changed = DeployHistory::of(self.subject).branch.changed_since(self.subject.live.deployed_at());
+        changed.retain(|file| self.subject.catalog.may_be_values(file) && !files.is_default_values(file));
         changed.retain(|file| {
-            let revisions = self.revisions_since_deploy(std::slice::from_ref(file));
+            let revisions = DeployHistory::of(self.subject).since_deploy(std::slice::from_ref(file));
             revisions.iter().any(|revision| self.is_equal_in(revision, file))
         });
         files.texts().map(|(file, _)| file).filter(|file| changed.contains(*file)).collect()
@@ -226,7 +227,7 @@ impl<'a> Lookup<'a> {
             InstalledValues { config, ..installed }.equals(&values_of(candidate, self.snapshot), self.desired)
         };
         let had = |candidate: &T| {
-            let revisions = self.deployable_revisions(&files_of(candidate));
+            let revisions = DeployHistory::of(self.subject).deployable(&files_of(candidate));
             let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..self.snapshot }));
             values.any(|values| installed.equals(&values, &ContainerResources::new()))
         };

@@ -21,7 +21,7 @@ impl Lookup<'_> {
 
         let by_file = Lookup { options: &naming, ..*self };
         let is_owned = !matches!(
-            by_file.select_among(self.owned_pipelines()),
+            by_file.select_among(self.subject.chain().pipelines(self.snapshot)),
             Err(PlacementError::Absent { .. } | PlacementError::Unrenderable { .. })
         );
         let is_saved = declared.name.is_some();
@@ -48,14 +48,15 @@ impl Lookup<'_> {
 
         let selected = selected?;
         let doubt = self.check_declared_release(&helm)?;
-        Ok(Source { is_named_by_owner: self.live.owner().is_some(), ..selected }.doubted(doubt))
+        Ok(Source { is_named_by_owner: self.subject.live.owner().is_some(), ..selected }.doubted(doubt))
     }
 
     /// Selects among the pipelines of the live owner or, failing that, among those that need no owner.
     fn discover(&self) -> Result<Source, PlacementError> {
-        let owner = self.live.owner();
-        let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
-        let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
+        let owner = self.subject.live.owner();
+        let owned = owner.as_ref().map(|owner| self.subject.chain().owned_by(owner, self.snapshot)).unwrap_or_default();
+        let is_owner_known =
+            !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.subject.live.object(owner).is_some());
         let has_explicit_path = self.options.names_source();
         let about_owner = match self.select_among(owned) {
             Ok(selected) => {
@@ -94,18 +95,22 @@ impl Lookup<'_> {
 
     /// Why the result is unverified if Argo CD syncs from another repository.
     fn other_repository(&self) -> Option<Doubt> {
-        let sources = application_sources(self.live.owners.first()?).iter();
-        let of_git = sources.filter(|source| self.catalog.source_resolver.pulled_chart(source).is_none());
+        let sources = application_sources(self.subject.live.owners.first()?).iter();
+        let of_git = sources.filter(|source| self.subject.catalog.source_resolver.pulled_chart(source).is_none());
         let mut urls = of_git.map(|source| string(&source["repoURL"]));
         let url = urls.clone().next()?;
-        urls.all(|url| self.catalog.source_resolver.is_other_repository(url))
+        urls.all(|url| self.subject.catalog.source_resolver.is_other_repository(url))
             .then(|| Doubt::OtherRepository { repository: repository_name(url) })
     }
 
     /// Why the result is unverified if the owner of the live `HelmRelease` has no source here: a `HelmRelease` of the
     /// same name in this repository may belong to another cluster.
     fn missing_parent(&self) -> Option<Doubt> {
-        let parent = GitOpsOwner::from_object(self.live.owners.get(1)?)?;
-        self.owned_by(&parent).is_empty().then(|| Doubt::OwnerSourceNotFound { owner: parent.to_string() })
+        let parent = GitOpsOwner::from_object(self.subject.live.owners.get(1)?)?;
+        self.subject
+            .chain()
+            .owned_by(&parent, self.snapshot)
+            .is_empty()
+            .then(|| Doubt::OwnerSourceNotFound { owner: parent.to_string() })
     }
 }

@@ -19,8 +19,8 @@ impl<'a> Lookup<'a> {
         }
         let mut pipelines = Vec::new();
         // A manifest with the name of a workload that Helm installed is a sample or a leftover.
-        if self.live.release_name().is_none() || self.options.file.is_some() {
-            pipelines = self.pipelines_deploying(&self.definitions());
+        if self.subject.live.release_name().is_none() || self.options.file.is_some() {
+            pipelines = self.subject.catalog.pipelines_deploying(&self.subject.definitions());
         }
         // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
         // another kustomization includes it or nothing else was found.
@@ -29,7 +29,9 @@ impl<'a> Lookup<'a> {
         let named = named.and_then(|path| {
             self.snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone()))
         });
-        if let Some(file) = named.filter(|file| self.catalog.readers(file).next().is_some() || pipelines.is_empty()) {
+        if let Some(file) =
+            named.filter(|file| self.subject.catalog.readers(file).next().is_some() || pipelines.is_empty())
+        {
             return vec![Pipeline::of(Build::of_file(&file))];
         }
         pipelines.extend(self.installed_chart_builds().into_iter().map(Pipeline::of));
@@ -41,13 +43,16 @@ impl<'a> Lookup<'a> {
         let releases = objects(self.snapshot.documents(file));
         let releases =
             releases.iter().filter_map(GitOpsOwner::from_object).filter(|owner| owner.kind == OwnerKind::HelmRelease);
-        let parents = self.pipelines_deploying(&[file].into());
+        let parents = self.subject.catalog.pipelines_deploying(&[file].into());
         let mut pipelines = releases
             .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), HELM_RELEASE_SOURCE)))
             .collect::<Vec<_>>();
         let is_chart = |build: &Build| matches!(build, Build::Helm(_));
-        let declared = self.catalog.owners.iter().filter(|owner| owner.any_build_reads(file) && is_chart(&owner.leaf));
-        pipelines.extend(declared.filter(|_| self.live.release_name().is_none()).map(|owner| owner.pipeline.clone()));
+        let declared =
+            self.subject.catalog.owners.iter().filter(|owner| owner.any_build_reads(file) && is_chart(&owner.leaf));
+        pipelines.extend(
+            declared.filter(|_| self.subject.live.release_name().is_none()).map(|owner| owner.pipeline.clone()),
+        );
         if pipelines.is_empty() {
             pipelines.push(Pipeline::of(self.helm_build(file)));
         }
@@ -56,12 +61,12 @@ impl<'a> Lookup<'a> {
 
     /// The build of the workload's release with one values file.
     fn helm_build(&self, file: &str) -> Build {
-        let chart = self.chart_reading(file);
+        let chart = self.subject.chart_reading(file);
         let is_default = matches!(&chart, ChartSource::Local(directory) if default_values(directory) == file);
         Build::Helm(HelmBuild {
             chart,
-            release_name: self.release_name().to_owned(),
-            namespace: self.workload.namespace.clone(),
+            release_name: self.subject.release_name().to_owned(),
+            namespace: self.subject.workload.namespace.clone(),
             uses_release_values: true,
             files: if is_default { Vec::new() } else { vec![file.to_owned()] },
             ..HelmBuild::default()
@@ -70,11 +75,11 @@ impl<'a> Lookup<'a> {
 
     /// The builds that may have installed the workload's chart.
     fn installed_chart_builds(&self) -> Vec<Build> {
-        let charts = self.local_charts();
+        let charts = self.subject.local_charts();
         let Some(installed) = self.installed_values() else {
-            let builds = charts
-                .iter()
-                .flat_map(|chart| self.catalog.chart_builds(chart, self.release_name(), &self.workload.namespace));
+            let builds = charts.iter().flat_map(|chart| {
+                self.subject.catalog.chart_builds(chart, self.subject.release_name(), &self.subject.workload.namespace)
+            });
             return builds.collect();
         };
         if installed.is_empty() && !charts.is_empty() {
@@ -85,7 +90,7 @@ impl<'a> Lookup<'a> {
         if self.options.file.is_none() {
             let former = self.formerly_equal_files().into_iter().filter(|file| !files.contains(file));
             files.extend(former.collect::<Vec<_>>());
-            drop_files_of_other_releases(&mut files, self.release_name(), &self.live.release_names);
+            drop_files_of_other_releases(&mut files, self.subject.release_name(), &self.subject.live.release_names);
             self.prefer_equal(
                 &mut files,
                 |file| vec![(*file).to_owned()],
@@ -100,10 +105,13 @@ impl<'a> Lookup<'a> {
         &self,
         installed: InstalledValues<'a>,
     ) -> Vec<&'a str> {
-        let mut files =
-            if installed.is_empty() { installed.empty_files(self.release_name()) } else { installed.matching_files() };
+        let mut files = if installed.is_empty() {
+            installed.empty_files(self.subject.release_name())
+        } else {
+            installed.matching_files()
+        };
         if self.options.file.is_none() {
-            drop_files_of_other_releases(&mut files, self.release_name(), &self.live.release_names);
+            drop_files_of_other_releases(&mut files, self.subject.release_name(), &self.subject.live.release_names);
         }
         files
     }
@@ -113,9 +121,9 @@ impl<'a> Lookup<'a> {
         let installed = self.installed_values().filter(|installed| installed.matching_files().is_empty())?;
         let mut files = installed.suppliers(&installed.stable_paths());
         // These belong to other releases.
-        files.retain(|file| !self.catalog.helmfiles.inputs.contains(*file));
+        files.retain(|file| !self.subject.catalog.helmfiles.inputs.contains(*file));
         let files = installed.without_redundant(files).into_iter().map(str::to_owned).collect::<Vec<_>>();
-        let release = self.release_name().to_owned();
+        let release = self.subject.release_name().to_owned();
         (!files.is_empty()).then_some(PlacementError::SplitValues { release, files })
     }
 }
