@@ -3,16 +3,19 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use super::config::{CONFIG_FILE, OverlayEntry, ReleaseEntry, RepositoryConfig};
+use super::discovery::subject::Subject;
 use super::edit::owner_patches::missing_setup;
 use super::error::{Absence, PlacementError};
+use super::files::Snapshot;
 use super::identify::question::Question;
+use super::identify::{Sought, identify, question::helmfile_values_files, question::question_after};
 use super::live::LiveSource;
+use super::saved::{is_cluster, is_release, named_source, release_identity};
+use super::{Naming, Placement, PlacementOptions, Repository, json};
 
-use super::config::{CONFIG_FILE, OverlayEntry, ReleaseEntry};
 use super::discovery::lookup::Lookup;
 use super::edit::templates::ignores_values;
-use super::json;
-use super::{Placement, PlacementOptions, Repository};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::standing::lowered;
@@ -50,21 +53,26 @@ impl Repository {
         options: &PlacementOptions,
         error: &PlacementError,
     ) -> Advice {
-        let named = self.lookup(workload, live, desired, options).named_source();
-        let lookup = self.lookup(workload, live, desired, named.as_ref().unwrap_or(options));
+        let subject = self.subject(workload, live);
+        let snapshot = self.snapshot();
+        let naming = &named_source(subject, snapshot, &options.naming).unwrap_or_else(|_| options.naming.clone());
+        let sought = Sought { subject, desired, accepts_twins: options.allow_shared };
 
-        let question = lookup.question_after(error);
+        let question = question_after(sought, naming, error);
         let setup = match error {
             PlacementError::Shared { file, .. } if self.catalog.files.is_chart_template(file) => {
                 Some(format!("make {file} take the resources from the chart's values"))
             }
             PlacementError::Shared { file, .. } if !live.other_releases.is_empty() && live.owner().is_none() => {
-                Some(lookup.own_values_file_setup(file))
+                Some(own_values_file_setup(subject, naming, file))
             }
             PlacementError::Shared { .. } | PlacementError::Generated { .. } => {
-                lookup.identify().ok().and_then(|selected| missing_setup(&lookup, &selected))
+                let source = identify(sought, snapshot, naming).ok();
+                source.and_then(|source| {
+                    missing_setup(&Lookup { subject, snapshot, desired, naming, options, forecast: None }, &source)
+                })
             }
-            PlacementError::NoEffect { is_hard_coded: true, .. } if !lookup.subject.local_charts().is_empty() => {
+            PlacementError::NoEffect { is_hard_coded: true, .. } if !subject.local_charts().is_empty() => {
                 Some(TEMPLATE_SETUP.to_owned())
             }
             _ => None,
@@ -76,106 +84,107 @@ impl Repository {
         let shared_with = shared_edit.as_ref().map(Placement::also_changes);
         let lowers_others = shared_edit
             .is_some_and(|edit| !edit.shared_with.is_empty() && !lowered(desired, [&edit.current]).is_empty());
-        let release_files = lookup.helmfile_values_files(error);
+        let release_files = helmfile_values_files(sought, snapshot, naming, error);
         let unmatched_entries =
-            question.as_ref().map(|question| lookup.unmatched_entries(question)).unwrap_or_default();
+            question.as_ref().map(|question| unmatched_entries(subject, snapshot, question)).unwrap_or_default();
         let advice = Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries };
         super::placement_log::write(self.renders(), || format!("advise {workload} {advice:?}"));
         advice
     }
 }
 
-impl Lookup<'_> {
-    /// For a release that shares its last values file with other releases.
-    fn own_values_file_setup(&self, shared: &str) -> String {
-        let release = self.subject.release_name();
-        let stem = shared.rsplit_once('.').map_or(shared, |(stem, _)| stem);
-        let own = format!("{stem}-{release}.yaml");
+/// For a release that shares its last values file with other releases.
+fn own_values_file_setup(subject: Subject<'_>, naming: &Naming, shared: &str) -> String {
+    let release = subject.release_name();
+    let stem = shared.rsplit_once('.').map_or(shared, |(stem, _)| stem);
+    let own = format!("{stem}-{release}.yaml");
 
-        let declared = self.options.declared_release().map(|declared| declared.values_files.clone());
-        let files = declared.filter(|files| !files.is_empty()).unwrap_or_else(|| vec![shared.to_owned()]);
-        let flags = files.iter().chain([&own]).map(|file| format!("--values-file {}", shell_word(file)));
+    let declared = naming.declared_release().map(|declared| declared.values_files.clone());
+    let files = declared.filter(|files| !files.is_empty()).unwrap_or_else(|| vec![shared.to_owned()]);
+    let flags = files.iter().chain([&own]).map(|file| format!("--values-file {}", shell_word(file)));
+    format!(
+        "give release {release} a last values file of its own: add `-f {}` to its Helm command, and repeat this \
+         command with `{}`; kapr then creates the file",
+        shell_word(&own),
+        flags.collect::<Vec<_>>().join(" ")
+    )
+}
+
+/// The error to report in place of one whose declaration could not help, because no value reaches the resources.
+pub(super) fn unless_hard_coded(sought: Sought<'_>, snapshot: Snapshot<'_>, error: PlacementError) -> PlacementError {
+    let is_about_values = matches!(
+        error,
+        PlacementError::SplitValues { .. } | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
+    );
+    let (Some(release), Some(container), true) =
+        (&sought.subject.live.release, sought.desired.keys().next(), is_about_values)
+    else {
+        return error;
+    };
+    let [chart] = sought.subject.local_charts()[..] else { return error };
+
+    if !ignores_values(sought.subject, snapshot, sought.desired, chart, &release["config"]) {
+        return error;
+    }
+    let origin = format!("chart {}", json::string(&release["chart"]["metadata"]["name"]));
+    PlacementError::NoEffect { container: container.clone(), origin, is_hard_coded: true }
+}
+
+fn unmatched_entries(subject: Subject<'_>, snapshot: Snapshot<'_>, question: &Question) -> Vec<String> {
+    let config = RepositoryConfig::of(snapshot).unwrap_or_default();
+    let reasons: BTreeSet<String> = match question {
+        Question::Release { charts, .. } => config
+            .releases
+            .iter()
+            .filter_map(|entry| why_release_is_unmatched(subject, entry, charts))
+            .collect(),
+        Question::Environment { .. } => {
+            let entries = config.helmfiles.iter().filter(|entry| !is_cluster(subject, entry.cluster.as_ref()));
+            entries.map(|entry| of_other_cluster(subject, &format!("environment {}", entry.environment))).collect()
+        }
+        Question::File { .. } | Question::BehindPlugin { .. } => {
+            config.overlays.iter().filter_map(|entry| why_overlay_is_unmatched(subject, entry)).collect()
+        }
+    };
+    reasons.into_iter().take(MAX_ENTRIES).collect()
+}
+
+fn why_release_is_unmatched(
+    subject: Subject<'_>,
+    entry: &ReleaseEntry,
+    charts: &[String],
+) -> Option<String> {
+    let meaning = format!("release {}", entry.qualified_name());
+    let is_here = is_cluster(subject, entry.cluster.as_ref());
+    if is_release(subject, entry) {
+        return (!is_here).then(|| of_other_cluster(subject, &meaning));
+    }
+
+    let own = release_identity(subject, None);
+    let is_installed = entry.name != own.name && subject.live.release_names.contains(&entry.name);
+    let may_be_meant = entry.name == own.name || entry.chart.as_ref().is_none_or(|chart| charts.contains(chart));
+    (is_here && may_be_meant && !is_installed).then(|| {
         format!(
-            "give release {release} a last values file of its own: add `-f {}` to its Helm command, and repeat this \
-             command with `{}`; kapr then creates the file",
-            shell_word(&own),
-            flags.collect::<Vec<_>>().join(" ")
+            "the entry for {meaning} in {CONFIG_FILE} does not apply, because this release is {}",
+            own.qualified_name()
         )
+    })
+}
+
+fn why_overlay_is_unmatched(subject: Subject<'_>, entry: &OverlayEntry) -> Option<String> {
+    if entry.namespace != subject.workload.namespace {
+        return None;
+    }
+    if !is_cluster(subject, entry.cluster.as_ref()) {
+        return Some(of_other_cluster(subject, &entry.path));
     }
 
-    /// The error to report in place of one whose declaration could not help, because no value reaches the resources.
-    pub(super) fn unless_hard_coded(&self, error: PlacementError) -> PlacementError {
-        let is_about_values = matches!(
-            error,
-            PlacementError::SplitValues { .. } | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
-        );
-        let (Some(release), Some(container), true) =
-            (&self.subject.live.release, self.desired.keys().next(), is_about_values)
-        else {
-            return error;
-        };
-        let [chart] = self.subject.local_charts()[..] else { return error };
+    let is_own = entry.workload == subject.workload.to_string();
+    is_own.then(|| format!("the entry for {} in {CONFIG_FILE} does not lead to {}", entry.path, entry.workload))
+}
 
-        if !ignores_values(self, chart, &release["config"]) {
-            return error;
-        }
-        let origin = format!("chart {}", json::string(&release["chart"]["metadata"]["name"]));
-        PlacementError::NoEffect { container: container.clone(), origin, is_hard_coded: true }
-    }
-
-    fn unmatched_entries(&self, question: &Question) -> Vec<String> {
-        let config = self.config().unwrap_or_default();
-        let reasons: BTreeSet<String> = match question {
-            Question::Release { charts, .. } => {
-                config.releases.iter().filter_map(|entry| self.why_release_is_unmatched(entry, charts)).collect()
-            }
-            Question::Environment { .. } => {
-                let entries = config.helmfiles.iter().filter(|entry| !self.is_cluster(entry.cluster.as_ref()));
-                entries.map(|entry| self.of_other_cluster(&format!("environment {}", entry.environment))).collect()
-            }
-            Question::File { .. } | Question::BehindPlugin { .. } => {
-                config.overlays.iter().filter_map(|entry| self.why_overlay_is_unmatched(entry)).collect()
-            }
-        };
-        reasons.into_iter().take(MAX_ENTRIES).collect()
-    }
-
-    fn why_release_is_unmatched(&self, entry: &ReleaseEntry, charts: &[String]) -> Option<String> {
-        let subject = format!("release {}", entry.qualified_name());
-        let is_here = self.is_cluster(entry.cluster.as_ref());
-        if self.is_release(entry) {
-            return (!is_here).then(|| self.of_other_cluster(&subject));
-        }
-
-        let own = self.release_identity(None);
-        let is_installed = entry.name != own.name && self.subject.live.release_names.contains(&entry.name);
-        let may_be_meant = entry.name == own.name || entry.chart.as_ref().is_none_or(|chart| charts.contains(chart));
-        (is_here && may_be_meant && !is_installed).then(|| {
-            format!(
-                "the entry for {subject} in {CONFIG_FILE} does not apply, because this release is {}",
-                own.qualified_name()
-            )
-        })
-    }
-
-    fn why_overlay_is_unmatched(&self, entry: &OverlayEntry) -> Option<String> {
-        if entry.namespace != self.subject.workload.namespace {
-            return None;
-        }
-        if !self.is_cluster(entry.cluster.as_ref()) {
-            return Some(self.of_other_cluster(&entry.path));
-        }
-
-        let is_own = entry.workload == self.subject.workload.to_string();
-        is_own.then(|| format!("the entry for {} in {CONFIG_FILE} does not lead to {}", entry.path, entry.workload))
-    }
-
-    fn of_other_cluster(&self, subject: &str) -> String {
-        format!(
-            "the entry for {subject} in {CONFIG_FILE} is for another cluster than this one ({})",
-            self.subject.live.cluster
-        )
-    }
+fn of_other_cluster(subject: Subject<'_>, meaning: &str) -> String {
+    format!("the entry for {meaning} in {CONFIG_FILE} is for another cluster than this one ({})", subject.live.cluster)
 }
 
 fn shell_word(path: &str) -> Cow<'_, str> {

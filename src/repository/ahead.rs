@@ -15,8 +15,10 @@ use super::discovery::pipeline::{ParentStage, narrow};
 use super::edit::forecast::{EditForecast, Verdict};
 use super::edit::search::place;
 use super::files::{Edits, Snapshot};
+use super::identify::{Sought, Source, identify, with_source};
 use super::live::LiveSource;
 use super::render::build::Build;
+use super::saved::named_source;
 
 use super::edit::probe::Probe;
 use super::{PlacementOptions, Repository};
@@ -88,9 +90,10 @@ impl Repository {
         PredictedRender { forecast, request, edits, .. }: &PredictedRender,
         options: &PlacementOptions,
     ) -> bool {
-        let options = &self.options_for(request, options);
-        let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
-        let lookup = Lookup { snapshot: Snapshot { edits, ..lookup.snapshot }, ..lookup };
+        let subject = self.subject(&request.workload, &request.live);
+        let snapshot = Snapshot { edits, ..self.snapshot() };
+        let lookup =
+            Lookup { subject, snapshot, desired: &request.desired, naming: &options.naming, options, forecast: None };
 
         // The steps after the last predicted one were rendered, and compared with that one.
         let mut newest_first =
@@ -107,19 +110,17 @@ impl Repository {
         }
     }
 
-    /// The options with which `place` searches.
-    fn options_for(&self, request: &Request, options: &PlacementOptions) -> PlacementOptions {
-        let named = self.lookup(&request.workload, &request.live, &request.desired, options).named_source();
-        named.unwrap_or_else(|_| options.clone())
+    fn sought<'a>(&'a self, Request { workload, live, desired }: &'a Request) -> Sought<'a> {
+        Sought { subject: self.subject(workload, live), desired, accepts_twins: false }
     }
 
     /// The largest first.
     fn by_source<'a>(&self, requests: &'a [Request], options: &PlacementOptions) -> Vec<Vec<&'a Request>> {
         let mut sources = BTreeMap::<_, Vec<_>>::new();
         for request in requests {
-            let options = &self.options_for(request, options);
-            let declared =
-                options.declared_release().map(|release| format!("{release:?} {}", request.workload.namespace));
+            let naming = named_source(self.sought(request).subject, self.snapshot(), &options.naming);
+            let declared = naming.as_ref().unwrap_or(&options.naming).declared_release();
+            let declared = declared.map(|release| format!("{release:?} {}", request.workload.namespace));
             if let Some(source) =
                 declared.or_else(|| self.kustomization(request, options)).or_else(|| request.release())
             {
@@ -133,14 +134,15 @@ impl Repository {
 
     /// Equal for the workloads that one run of kustomize renders.
     fn kustomization(&self, request: &Request, options: &PlacementOptions) -> Option<String> {
-        let lookup = self.lookup(&request.workload, &request.live, &request.desired, options);
-        let definitions = lookup.subject.definitions();
+        let sought = self.sought(request);
+        let definitions = sought.subject.definitions();
         // The selection would render a chart here, one after the other.
         if definitions.is_empty() || request.live.release_name().is_some() {
             return None;
         }
 
-        let leaf = narrow(&self.catalog, &lookup.identify().ok()?.resolved.leaf, &definitions);
+        let source = identify(sought, self.snapshot(), &options.naming).ok()?;
+        let leaf = narrow(&self.catalog, &source.resolved.leaf, &definitions);
         matches!(&leaf, Build::Manifests(manifests) if manifests.needs_kustomize()).then(|| format!("{leaf:?}"))
     }
 
@@ -150,11 +152,12 @@ impl Repository {
         options: &PlacementOptions,
         on_done: &impl Fn(),
     ) -> Option<PredictedRender> {
-        let first_options = &self.options_for(requests[0], options);
-        let first = self.lookup(&requests[0].workload, &requests[0].live, &requests[0].desired, first_options);
-        let selected = first.identify().ok()?;
+        let sought @ Sought { subject, desired, .. } = self.sought(requests[0]);
+        let selected = identify(sought, self.snapshot(), &options.naming).ok()?;
+        let first =
+            Lookup { subject, snapshot: self.snapshot(), desired, naming: &selected.naming, options, forecast: None };
         let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
-        if !is_chart && self.kustomization(requests[0], first_options).is_none() {
+        if !is_chart && self.kustomization(requests[0], options).is_none() {
             return None;
         }
 
@@ -207,13 +210,21 @@ impl Repository {
         on_done: impl Fn(),
     ) -> Edits {
         let mut edits = self.edits.clone();
-        for request @ Request { workload, live, desired } in requests {
-            let options = &self.options_for(request, options);
+        for request in requests {
+            let sought @ Sought { subject, desired, .. } = self.sought(request);
             let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
-            let lookup = Lookup { snapshot, forecast, ..self.lookup(workload, live, desired, options) };
-            if let Ok(placement) = place(lookup, &self.consumers) {
-                edits.extend(placement.files);
-            }
+            let lookup = Lookup { subject, snapshot, desired, naming: &options.naming, options, forecast };
+
+            // To identify it after the edits would take the renders that the forecast saves.
+            let placement = with_source(sought, self.snapshot(), &options.naming, |source| {
+                let resolved = source.pipeline.resolve(&self.catalog, snapshot);
+                place(
+                    lookup,
+                    &Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() },
+                    &self.consumers,
+                )
+            });
+            edits.extend(placement.map(|placement| placement.files).unwrap_or_default());
             on_done();
         }
         edits

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::files::join;
+use super::error::PlacementError;
+use super::files::{Snapshot, join};
 use super::json::{items, key};
 use super::live::LiveSource;
 use crate::core::base::quote::quote;
@@ -162,6 +163,10 @@ pub(crate) struct ChartEntry {
 }
 
 impl RepositoryConfig {
+    pub(super) fn of(snapshot: Snapshot<'_>) -> Result<Self, PlacementError> {
+        Self::read(&snapshot.masked_text(CONFIG_FILE)).map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))
+    }
+
     pub(crate) fn read(text: &str) -> Result<Self, InputError> {
         // With such line ends, the whole file would count as part of its first comment.
         let text = if has_cr_only_line_ends(text) { text.replace('\r', "\n") } else { text.to_owned() };

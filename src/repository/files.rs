@@ -278,6 +278,12 @@ pub struct Snapshot<'a> {
 }
 
 impl<'a> Snapshot<'a> {
+    /// The checked-out files.
+    pub(crate) fn unedited(files: &'a Files) -> Self {
+        static NO_EDITS: Edits = Edits::new();
+        Self { files, edits: &NO_EDITS }
+    }
+
     pub fn has(&self, name: &str) -> bool {
         self.files.has(name) || self.edits.contains_key(name)
     }

@@ -9,7 +9,7 @@
 //! committed. `Lookup::resources_path` says where an object has a container's resources: in its pod template, or in the
 //! block of a custom resource that `operated.rs` finds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 mod advice;
@@ -38,6 +38,7 @@ pub mod images;
 pub(crate) mod json;
 pub mod live;
 mod memo;
+mod naming;
 pub(crate) mod operated;
 pub(crate) mod other_manifests;
 mod placement_log;
@@ -62,15 +63,17 @@ pub use self::edit::take_out::TakeOut;
 use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
 pub use self::identify::question::Question;
+use self::identify::{Sought, identify, select_among, with_source};
 use self::live::{LiveSource, ReleaseValues};
 use self::memo::Memo;
+pub use self::naming::{NamedBy, Naming};
 pub use self::render::Renderer;
 use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
 pub(crate) use self::render::schema::SchemaCheck;
 pub use self::render::tool::Tools;
 pub(crate) use self::saved::Fit;
-pub use self::saved::NamedBy;
+use self::saved::named_source;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
@@ -90,23 +93,11 @@ pub struct Repository {
     checks_each_edit: bool,
 }
 
-/// The user's choice of location. Paths are relative to the root.
+/// Where an edit goes, and what else it may do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "most are command-line flags")]
 pub struct PlacementOptions {
-    /// A manifest, a patch, a kustomization or a directory.
-    pub file: Option<String>,
-    /// The values file to edit.
-    pub values_file: Option<String>,
-    pub declaration: Option<Declaration>,
-    /// Set once the entries of `.kapr.yaml` have been applied.
-    pub named_by: Option<NamedBy>,
-    /// The paths that `.kapr.yaml` has for any workload of the namespace.
-    pub saved_overlays: Vec<String>,
-    /// If flags name a release's source for several workloads: the selected ones that they are not meant for.
-    pub other_releases: Option<BTreeSet<WorkloadRef>>,
-    /// The path of each container's resources in `values_file`, such as `web.resources`.
-    pub values_paths: BTreeMap<String, String>,
+    pub naming: Naming,
     /// Accept an edit that also changes other environments, or the resources of other containers.
     pub allow_shared: bool,
     /// Accept an edit that also changes what follows the values in their release, and so may replace pods.
@@ -144,28 +135,6 @@ impl PlacementOptions {
     const fn accepts_followers(&self) -> bool {
         self.allow_followers || self.allow_shared || self.take_out.is_some()
     }
-
-    pub(crate) const fn declared_release(&self) -> Option<&DeclaredRelease> {
-        if let Some(Declaration::Release(release)) = &self.declaration { Some(release) } else { None }
-    }
-
-    fn declared_environment(&self) -> Option<&str> {
-        if let Some(Declaration::Environment(name)) = &self.declaration { Some(name) } else { None }
-    }
-
-    /// Whether they say that the source is a chart, and which values it reads.
-    pub(crate) const fn names_chart(&self) -> bool {
-        self.values_file.is_some() || self.declaration.is_some()
-    }
-
-    pub(crate) const fn names_source(&self) -> bool {
-        self.file.is_some() || self.names_chart()
-    }
-
-    /// The path given with `--values-file` or, failing that, with `--file`.
-    fn named_file(&self) -> Option<&str> {
-        self.values_file.as_deref().or(self.file.as_deref())
-    }
 }
 
 impl Repository {
@@ -183,15 +152,8 @@ impl Repository {
         }
     }
 
-    fn lookup<'a>(
-        &'a self,
-        workload: &'a WorkloadRef,
-        live: &'a LiveSource,
-        desired: &'a ContainerResources,
-        options: &'a PlacementOptions,
-    ) -> Lookup<'a> {
-        let subject = Subject { catalog: &self.catalog, workload, live };
-        Lookup { subject, snapshot: self.snapshot(), desired, options, forecast: None }
+    const fn subject<'a>(&'a self, workload: &'a WorkloadRef, live: &'a LiveSource) -> Subject<'a> {
+        Subject { catalog: &self.catalog, workload, live }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {
@@ -227,12 +189,25 @@ impl Repository {
     ) -> Result<Placement, PlacementError> {
         check_values_paths(workload, live, desired, options)?;
         self.catalog.renderer.trim_cache();
-        let named = self.lookup(workload, live, desired, options).named_source()?;
-        let lookup = self.lookup(workload, live, desired, &named);
-        let mut placement =
-            self.search(workload, live, desired, &named).map_err(|error| lookup.unless_hard_coded(error))?;
-        if named.named_by == Some(NamedBy::Flags) {
-            placement = with_saved_flags(placement, &lookup)?;
+
+        let subject = self.subject(workload, live);
+        let snapshot = self.snapshot();
+        let naming = &named_source(subject, snapshot, &options.naming)?;
+        let sought = Sought { subject, desired, accepts_twins: options.allow_shared };
+
+        // An edit that changes nothing else is preferred, even with `--allow-shared`.
+        let unshared =
+            self.search(sought.without_twins(), naming, &PlacementOptions { allow_shared: false, ..options.clone() });
+        let result = unshared
+            .or_else(|error| if options.allow_shared { self.search(sought, naming, options) } else { Err(error) });
+        let mut placement = result.map_err(|error| advice::unless_hard_coded(sought, snapshot, error))?;
+        if let Some(source) = placement.source.as_ref().filter(|_| !placement.changes.is_empty())
+            && naming.named_by == Some(NamedBy::Flags)
+            && let Some(text) = saved::config_with_flags(sought, snapshot, naming, source)?
+        {
+            let original = snapshot.text(CONFIG_FILE);
+            placement.original_files.extend(original.map(|text| (CONFIG_FILE.to_owned(), text.into_owned())));
+            placement.files.insert(CONFIG_FILE.to_owned(), text);
         }
 
         placement.inputs = self.inputs.get_or_compute(placement.inputs.clone(), || placement.inputs.clone());
@@ -251,7 +226,14 @@ impl Repository {
         installed: &'a [ReleaseValues],
     ) -> Vec<&'a ReleaseValues> {
         let options = PlacementOptions::default();
-        let lookup = self.lookup(workload, live, &placement.current, &options);
+        let lookup = Lookup {
+            subject: self.subject(workload, live),
+            snapshot: self.snapshot(),
+            desired: &placement.current,
+            naming: &options.naming,
+            options: &options,
+            forecast: None,
+        };
         let reads_any =
             |release: &&ReleaseValues| placement.values_files.iter().any(|file| lookup.may_read(release, file));
         installed.iter().filter(reads_any).collect()
@@ -292,24 +274,24 @@ impl Repository {
         self.catalog.renderer.check_schema_once(self.snapshot(), &helm, live.release.as_ref())
     }
 
-    /// Prefers an edit that changes nothing else, even with `--allow-shared`.
     fn search(
         &self,
-        workload: &WorkloadRef,
-        live: &LiveSource,
-        desired: &ContainerResources,
+        sought: Sought<'_>,
+        naming: &Naming,
         options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
-        let search = |options: &PlacementOptions| {
-            let lookup = self.lookup(workload, live, desired, options);
-            let place = |lookup: Lookup<'_>| place(lookup, &self.consumers);
-            match &options.take_out {
-                Some(take_out) => edit::take_out::then_place(lookup, take_out, place),
-                None => place(lookup),
-            }
+        let Sought { subject, desired, .. } = sought;
+        let snapshot = self.snapshot();
+        let place_after = |snapshot: Snapshot<'_>, desired: &ContainerResources| {
+            with_source(Sought { desired, ..sought }, snapshot, naming, |source| {
+                place(Lookup { subject, snapshot, desired, naming, options, forecast: None }, source, &self.consumers)
+            })
         };
-        search(&PlacementOptions { allow_shared: false, ..options.clone() })
-            .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })
+        let Some(take_out) = &options.take_out else { return place_after(snapshot, desired) };
+
+        let source = &identify(sought, snapshot, naming)?;
+        let lookup = Lookup { subject, snapshot, desired, naming: &source.naming, options, forecast: None };
+        edit::take_out::then_place(lookup, source, take_out, place_after)
     }
 
     /// Checks the `actual` contents of files after a git hook against the `planned` ones, which must include the same
@@ -327,11 +309,17 @@ impl Repository {
         edits.extend(planned);
         let options = PlacementOptions::default();
         let snapshot = Snapshot { files: &self.catalog.files, edits: &edits };
-        edit::hooks::verify(
-            Lookup { snapshot, ..self.lookup(workload, live, &placement.current, &options) },
-            source,
-            actual,
-        )
+        let changed = edit::hooks::changed_files(snapshot, actual);
+        if changed.is_empty() {
+            return Ok(());
+        }
+
+        let Sought { subject, desired, .. } =
+            Sought { subject: self.subject(workload, live), desired: &placement.current, accepts_twins: false };
+        let sought = Sought { subject, desired, accepts_twins: false };
+        let source = select_among(sought, snapshot, &Naming::default(), vec![source.clone()]);
+        let lookup = Lookup { subject, snapshot, desired, naming: &options.naming, options: &options, forecast: None };
+        edit::hooks::verify(lookup, &source.map_err(|error| error.to_string())?, &changed)
     }
 
     /// Makes later placements build on these file contents.
@@ -356,17 +344,6 @@ impl Repository {
     }
 }
 
-fn with_saved_flags(mut placement: Placement, lookup: &Lookup<'_>) -> Result<Placement, PlacementError> {
-    if let Some(source) = placement.source.as_ref().filter(|_| !placement.changes.is_empty())
-        && let Some(text) = lookup.config_with_flags(source)?
-    {
-        let original = lookup.snapshot.text(CONFIG_FILE);
-        placement.original_files.extend(original.map(|text| (CONFIG_FILE.to_owned(), text.into_owned())));
-        placement.files.insert(CONFIG_FILE.to_owned(), text);
-    }
-    Ok(placement)
-}
-
 /// Rejects a `--values-path` for a container that the workload does not have.
 fn check_values_paths(
     workload: &WorkloadRef,
@@ -376,7 +353,9 @@ fn check_values_paths(
 ) -> Result<(), PlacementError> {
     let names = json::containers(live.with_pods()).map(|(_, container)| json::string(&container["name"]).to_owned());
     let present = names.chain(desired.keys().cloned()).collect::<BTreeSet<_>>();
-    let Some(container) = options.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
+    let Some(container) = options.naming.values_paths.keys().find(|name| !present.contains(*name)) else {
+        return Ok(());
+    };
     let (workload, container) = (workload.clone(), container.clone());
     Err(PlacementError::UnknownValuesPathContainer { workload, container, present: present.into_iter().collect() })
 }

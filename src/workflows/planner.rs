@@ -20,8 +20,8 @@ use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::live::{LiveSource, OtherRelease};
 use crate::repository::{
-    Advice, Fit, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck, TakeOut,
-    Tools,
+    Advice, Fit, Naming, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck,
+    TakeOut, Tools,
 };
 use crate::workflows::live_source::live_source;
 use crate::workflows::local_clone::LocalClone;
@@ -98,13 +98,14 @@ impl Planner {
 
     /// A planner for the same repository, as if `--file` had named this path.
     pub(crate) fn with_file(&self, file: Option<String>) -> Self {
-        let file = file.filter(|_| !self.options.names_chart());
-        Self { options: PlacementOptions { file, ..self.options.clone() }, ..self.clone() }
+        let file = file.filter(|_| !self.options.naming.names_chart());
+        let naming = Naming { file, ..self.options.naming.clone() };
+        Self { options: PlacementOptions { naming, ..self.options.clone() }, ..self.clone() }
     }
 
     /// A planner whose flags for a release do not apply to these workloads.
     pub(crate) fn except_for(mut self, workloads: BTreeSet<WorkloadRef>) -> Self {
-        self.options.other_releases = Some(workloads);
+        self.options.naming.other_releases = Some(workloads);
         self
     }
 
@@ -155,7 +156,7 @@ impl Planner {
     ) -> CommandResult<Option<ContainerResources>> {
         let proposed = Recommendation::new(proposal.workload.clone(), proposal.values.clone());
         let Some(proposed) = proposed.ok().filter(|_| !values.is_empty()) else { return Ok(Some([].into())) };
-        let mut reader = self.with_file(self.options.file.clone().or_else(|| proposal.file_for(live)));
+        let mut reader = self.with_file(self.options.naming.file.clone().or_else(|| proposal.file_for(live)));
         (reader.options.only_reads, reader.options.allow_shared, reader.options.strict) = (true, true, false);
         Ok(match reader.place(session, &proposed, signals).await? {
             Ok(Placement { inputs, .. }) if self.dirty.iter().any(|file| inputs.contains(file)) => None,

@@ -150,7 +150,7 @@ impl<'a> Planning<'a> {
 
     async fn add(&mut self, present: &'a WorkloadState) -> CommandResult<()> {
         // The printed declaration names all workloads of its release, and one of them may have no key for its resources.
-        let is_declaring = self.chooser.planner.options().names_chart();
+        let is_declaring = self.chooser.planner.options().naming.names_chart();
         let is_undo = present.is_undoing() || self.chooser.reverted.is_some();
         let may_go_on = !self.is_named() || (self.selected.len() > 1 && (is_undo || is_declaring));
         match Box::pin(self.plan(present)).await? {
@@ -388,7 +388,7 @@ async fn blocks_branch(chooser: &Chooser<'_>, item: &CommitItem) -> CommandResul
     let Chooser { args, reader, .. } = *chooser;
     let placement = &item.placement;
     let is_guess = placement.is_unrendered && item.evidence.is_proposal() && !placement.changes.is_empty();
-    if !is_guess || chooser.planner.options().names_source() {
+    if !is_guess || chooser.planner.options().naming.names_source() {
         return Ok(None);
     }
 

@@ -180,7 +180,7 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
     }
     let git = open_repository(args).await?;
     let options = source_flags::placement_options(args, &git)?;
-    let git = git.with_named_manifests(options.file.clone()).with_manifests_of_branch().await;
+    let git = git.with_named_manifests(options.naming.file.clone()).with_manifests_of_branch().await;
     let named = OptionFuture::from(args.revert.as_ref().map(|commits| NamedCommits::read(&git, commits)));
     let named = named.await.transpose()?;
     let git = if let Some(named) = &named { named.with_manifests(git).await } else { git };

@@ -105,7 +105,7 @@ impl Chooser<'_> {
         }
         let all = rejected.goal(&kept, live).settings().chain(values.settings()).collect();
         let (from, workload) = (loaded.map(file_name).unwrap_or_default(), present.reference.clone());
-        let file = self.planner.options().file.clone().or(rejected.file.take());
+        let file = self.planner.options().naming.file.clone().or(rejected.file.take());
         review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
         let planner = self.take_out(present, &rejected).await;
         let planner = planner.with_file(file.clone()).allowing_followers(review.is_proposal);

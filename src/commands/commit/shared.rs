@@ -56,7 +56,7 @@ impl Chooser<'_> {
             let Choice::Refused(_, refusal) = &choice else { break choice };
 
             if let Some(container) = refusal.error.container_without_key()
-                && !planner.options().values_paths.contains_key(container)
+                && !planner.options().naming.values_paths.contains_key(container)
                 && values.len() > 1
                 && values.remove(container).is_some()
             {

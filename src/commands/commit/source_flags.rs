@@ -12,7 +12,7 @@ use crate::cli::ui::streams::warn;
 use crate::core::base::name_list::name_list;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::git::Git;
-use crate::repository::{CONFIG_FILE, Declaration, DeclaredRelease, PlacementOptions};
+use crate::repository::{CONFIG_FILE, Declaration, DeclaredRelease, Naming, PlacementOptions};
 use crate::workflows::planner::Planner;
 use crate::workflows::validated_values::WorkloadState;
 
@@ -30,15 +30,14 @@ pub(super) fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<P
     let mut values_files: Vec<_> =
         args.values_file.iter().map(|file| values_path(args, git, file)).collect::<Result<_, _>>()?;
     values_files.dedup();
-    let options = PlacementOptions {
+    let naming = Naming {
         file: args.file.as_ref().map(|file| existing_path(args, git, file)).transpose()?,
         declaration: args.environment.clone().map(Declaration::Environment),
         values_paths: parse_values_paths(&args.values_path)?,
-        allow_shared: args.allow_shared,
-        strict: args.strict,
-        ..PlacementOptions::default()
+        ..Naming::default()
     };
-    Ok(options.with_release(DeclaredRelease { name: None, chart, values_files }))
+    let naming = naming.with_release(DeclaredRelease { name: None, chart, values_files });
+    Ok(PlacementOptions { naming, allow_shared: args.allow_shared, strict: args.strict, ..PlacementOptions::default() })
 }
 
 fn chart_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<String> {
@@ -96,7 +95,7 @@ pub(super) async fn for_one_release(
         warn(&[format!("{CONFIG_FILE} has uncommitted changes; commit it, so that every command reads its entries")]);
     }
     let options = planner.options();
-    if selected.len() < 2 || options.values_file.is_none() && options.declared_release().is_none() {
+    if selected.len() < 2 || options.naming.values_file.is_none() && options.naming.declared_release().is_none() {
         return Ok(planner);
     }
 

@@ -66,7 +66,7 @@ impl Chooser<'_> {
             replaced: ContainerResources::new(),
             uid: live.uid.clone(),
             from: String::new(),
-            file: self.planner.options().file.clone(),
+            file: self.planner.options().naming.file.clone(),
         };
         proposal.trailers()
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::repository::deploy::{DeployMethod, health_check};
+use crate::repository::discovery::lookup::Lookup;
 use crate::repository::edit::order::is_unsynced;
 use crate::repository::json::{self, string};
 
@@ -20,7 +21,14 @@ impl CommitFiles {
     /// `changed`: the files that the branch changes.
     pub(crate) fn delivery(&self, query: &SourceQuery, rendition: &Rendition, changed: &BTreeSet<String>) -> Delivery {
         let live_values = query.live_values();
-        let lookup = self.lookup(query, &live_values);
+        let lookup = Lookup {
+            subject: self.subject(query),
+            snapshot: self.snapshot(),
+            desired: &live_values,
+            naming: &query.options.naming,
+            options: &query.options,
+            forecast: None,
+        };
         let source = &rendition.source;
 
         let inputs = source.resolved.builds().map(|build| self.catalog.inputs(build)).collect::<Vec<_>>();

@@ -39,7 +39,14 @@ impl CommitFiles {
         }
 
         let snapshot = Snapshot { edits: &before.files, ..self.snapshot() };
-        let lookup = Lookup { snapshot, ..self.lookup(query, &head.values) };
+        let lookup = Lookup {
+            subject: self.subject(query),
+            snapshot,
+            desired: &head.values,
+            naming: &query.options.naming,
+            options: &query.options,
+            forecast: None,
+        };
         let files = before.files.keys().filter(|file| before.with_resources.contains(*file)).cloned().collect();
 
         let change = Change { source: &head.source, output: &head.output, files: &files, replaced: &replaced };
@@ -49,8 +56,7 @@ impl CommitFiles {
     /// The parts of a source that kapr has not read or run.
     pub(crate) fn unchecked_parts(&self, query: &SourceQuery, head: &Rendition) -> Vec<String> {
         let unread = head.leaf.unread_reason().map(|reason| format!("{reason}; it may override the values"));
-        let plugin =
-            self.lookup(query, &head.values).subject.path_behind_plugin(&head.leaf).map(|path| plugin_note(&path));
+        let plugin = self.subject(query).path_behind_plugin(&head.leaf).map(|path| plugin_note(&path));
         unread.into_iter().chain(plugin).map(|part| format!("not checked: {part}")).collect()
     }
 

@@ -8,9 +8,11 @@ use serde_json::Value;
 use super::SourceQuery;
 use super::lineage::Comparison;
 use super::settings::{self, ChangedSetting};
+use crate::repository::config::RepositoryConfig;
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::files::is_kustomization;
+use crate::repository::saved::is_release;
 use crate::repository::{CONFIG_FILE, Doubt, PlacementOptions, json};
 
 impl Comparison<'_> {
@@ -33,7 +35,7 @@ impl Comparison<'_> {
             self.changed_files.difference(&guessed).filter(|file| self.may_feed(file, !guessed.is_empty()));
         let mut file = feeding.clone().next()?;
         if self.base.read(self.query, None).is_ok_and(|guess| guess.values == self.query.live_values()) {
-            if self.query.options.declaration.is_some() {
+            if self.query.options.naming.declaration.is_some() {
                 return None;
             }
             // A file without resources is no part of the guess, and may now get its first override.
@@ -53,7 +55,9 @@ impl Comparison<'_> {
         }
         let mut earlier = SourceQuery { options: PlacementOptions::default(), ..self.query.clone() };
         earlier.options = self.base.named_options(&earlier).unwrap_or_default();
-        if earlier.options.declaration.is_none() || earlier.options.declaration == self.query.options.declaration {
+        if earlier.options.naming.declaration.is_none()
+            || earlier.options.naming.declaration == self.query.options.naming.declaration
+        {
             return false;
         }
 
@@ -65,13 +69,12 @@ impl Comparison<'_> {
 
     /// A changed release of `.kapr.yaml` that may be the workload's, if nothing else says what its source is.
     fn entry_of_unknown_cluster(&self) -> Option<String> {
-        if self.query.live.knows_cluster() || self.query.options.names_source() {
+        if self.query.live.knows_cluster() || self.query.options.naming.names_source() {
             return None;
         }
-        let live_values = self.query.live_values();
-        let lookup = self.head.lookup(self.query, &live_values);
-        let entry = lookup.config().ok()?.releases.into_iter().find(|entry| {
-            entry.values_files.iter().any(|file| self.changed_files.contains(file)) && lookup.is_release(entry)
+        let subject = self.head.subject(self.query);
+        let entry = RepositoryConfig::of(self.head.snapshot()).ok()?.releases.into_iter().find(|entry| {
+            entry.values_files.iter().any(|file| self.changed_files.contains(file)) && is_release(subject, entry)
         })?;
         let is_found = self.query.live.release.is_some() && self.base.read(self.query, None).is_ok();
         (!is_found).then(|| entry.label())

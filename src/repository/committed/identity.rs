@@ -11,17 +11,15 @@ use crate::repository::render::build::Build;
 impl CommitFiles {
     /// Whether the commit may have a source of the workload, for which nothing but the kind and name speaks.
     pub(crate) fn matches_only_by_name(&self, query: &SourceQuery) -> bool {
-        let live_values = query.live_values();
-        let lookup = self.lookup(query, &live_values);
-        let is_declared = query.options.names_chart();
+        let is_declared = query.options.naming.names_chart();
         if is_declared
             || query.live.release_name().is_some()
-            || !lookup.subject.chain().pipelines(lookup.snapshot).is_empty()
+            || !self.subject(query).chain().pipelines(self.snapshot()).is_empty()
         {
             return false;
         }
 
-        match lookup.identify() {
+        match self.identify(query) {
             Ok(source) => !names_namespace(&source),
             Err(error) => !matches!(error, PlacementError::Absent { .. } | PlacementError::NotRead { .. }),
         }
@@ -29,17 +27,15 @@ impl CommitFiles {
 
     /// The manifests of its source that have its kind and name, or else all files of its chart.
     pub(crate) fn defining_files(&self, query: &SourceQuery) -> Option<BTreeSet<String>> {
-        let live_values = query.live_values();
-        let lookup = self.lookup(query, &live_values);
-        let inputs = self.catalog.inputs(&lookup.identify().ok()?.resolved.leaf).files.clone();
-        let manifests = &lookup.subject.definitions().into_iter().map(str::to_owned).collect::<BTreeSet<_>>() & &inputs;
+        let inputs = self.catalog.inputs(&self.identify(query).ok()?.resolved.leaf).files.clone();
+        let manifests =
+            &self.subject(query).definitions().into_iter().map(str::to_owned).collect::<BTreeSet<_>>() & &inputs;
         Some(if manifests.is_empty() { inputs } else { manifests })
     }
 
     /// A release whose values come from `--set` has no source, but a deploy of its chart may still reach it.
     pub(crate) fn has_chart_of(&self, query: &SourceQuery) -> bool {
-        query.live.release_name().is_some()
-            && !self.lookup(query, &query.live_values()).subject.local_charts().is_empty()
+        query.live.release_name().is_some() && !self.subject(query).local_charts().is_empty()
     }
 }
 

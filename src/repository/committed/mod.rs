@@ -33,7 +33,6 @@ use serde_json::Value;
 use self::chart_values::{UnrenderedChart, is_about_resources};
 pub(crate) use self::delivery::Delivery;
 pub(crate) use self::doubts::Before;
-use super::PlacementOptions;
 use super::consumers::Consumers;
 use super::discovery::catalog::Catalog;
 use super::discovery::owner::application_sources;
@@ -41,14 +40,16 @@ use super::discovery::pipeline::{Pipeline, narrow};
 use super::edit::target::Target;
 use super::error::PlacementError;
 use super::files::{Edits, Files, Snapshot, is_gotmpl};
-use super::followers;
+use super::identify::Sought;
 pub(crate) use super::identify::footprint::Footprint;
+use super::identify::footprint::{declared_owners, footprint, ownerless_candidates};
 use super::json::{self, JsonPath, string};
 use super::live::{LiveSource, OwnerKind};
 use super::render::build::Build;
 use super::render::helm::user_values;
 use super::render::{Output, Renderer};
-use super::saved::NamedBy;
+use super::saved::named_source;
+use super::{NamedBy, PlacementOptions, followers};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
@@ -56,13 +57,12 @@ use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::subject::Subject;
-use crate::repository::identify::Source;
+use crate::repository::identify::{Source, follow, identify, select_among};
 
 /// The files of one commit. Its methods block while renderers run.
 #[derive(Debug)]
 pub(crate) struct CommitFiles {
     catalog: Catalog,
-    no_edits: Edits,
     /// Read when a branch changes a source.
     consumers: OnceLock<Consumers>,
 }
@@ -130,24 +130,30 @@ fn container_values(workload: &Value) -> ContainerResources {
 impl CommitFiles {
     /// `remotes`: the URLs of the git remotes.
     pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        Self { catalog: Catalog::new(files, renderer, remotes), no_edits: Edits::new(), consumers: OnceLock::new() }
+        Self { catalog: Catalog::new(files, renderer, remotes), consumers: OnceLock::new() }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot { files: &self.catalog.files, edits: &self.no_edits }
+        Snapshot::unedited(&self.catalog.files)
     }
 
-    fn lookup<'a>(&'a self, query: &'a SourceQuery, desired: &'a ContainerResources) -> Lookup<'a> {
-        let SourceQuery { workload, live, options } = query;
-        let subject = Subject { catalog: &self.catalog, workload, live };
-        Lookup { subject, snapshot: self.snapshot(), desired, options, forecast: None }
+    const fn subject<'a>(&'a self, query: &'a SourceQuery) -> Subject<'a> {
+        Subject { catalog: &self.catalog, workload: &query.workload, live: &query.live }
+    }
+
+    fn sought<'a>(&'a self, query: &'a SourceQuery, desired: &'a ContainerResources) -> Sought<'a> {
+        Sought { subject: self.subject(query), desired, accepts_twins: query.options.allow_shared }
+    }
+
+    fn identify(&self, query: &SourceQuery) -> Result<Source, PlacementError> {
+        identify(self.sought(query, &query.live_values()), self.snapshot(), &query.options.naming)
     }
 
     /// The source that flags or `.kapr.yaml` name for the workload in its cluster.
     pub(crate) fn named_options(&self, query: &SourceQuery) -> Result<PlacementOptions, PlacementError> {
-        let options = self.lookup(query, &query.live_values()).named_source()?;
-        let allow_shared = options.allow_shared && options.named_by == Some(NamedBy::Flags);
-        Ok(PlacementOptions { allow_shared, ..options })
+        let naming = named_source(self.subject(query), self.snapshot(), &query.options.naming)?;
+        let allow_shared = query.options.allow_shared && naming.named_by == Some(NamedBy::Flags);
+        Ok(PlacementOptions { naming, allow_shared, ..PlacementOptions::default() })
     }
 
     /// An owner in another cluster is known only from its declaration.
@@ -155,14 +161,14 @@ impl CommitFiles {
         let revisions = |owner: &Value| self.catalog.source_resolver.synced_revisions(owner);
         let owners = match query.live.owners.iter().find(|owner| !revisions(owner).is_empty()) {
             Some(live) => vec![live.clone()],
-            None => self.lookup(query, &query.live_values()).declared_owners(),
+            None => declared_owners(self.subject(query), self.snapshot()),
         };
         let urls = owners.iter().flat_map(application_sources).filter_map(|source| source["repoURL"].as_str());
         Synced { revisions: owners.iter().flat_map(revisions).collect(), urls: urls.map(str::to_owned).collect() }
     }
 
     pub(crate) fn footprint(&self, query: &SourceQuery) -> Footprint {
-        self.lookup(query, &query.live_values()).footprint()
+        footprint(self.sought(query, &query.live_values()), self.snapshot(), &query.options.naming)
     }
 
     /// `earlier` is the rendition of the commit that the cluster most resembles. The same source is then read again.
@@ -177,16 +183,15 @@ impl CommitFiles {
 
     fn read_unlogged(&self, query: &SourceQuery, earlier: Option<&Rendition>) -> Result<Rendition, PlacementError> {
         self.catalog.renderer.trim_cache();
-        let live_values = query.live_values();
-        let lookup = self.lookup(query, &live_values);
-        let Some(earlier) = earlier else { return self.render(lookup, lookup.identify()?, None) };
-        let live = self.without_earlier_files(&query.live, earlier);
-        let lookup = Lookup {
-            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
-            options: &earlier.source.options,
-            ..lookup
+        let live_values = &query.live_values();
+        let snapshot = self.snapshot();
+        let Some(earlier) = earlier else {
+            return self.render(self.sought(query, live_values), snapshot, self.identify(query)?, None);
         };
-        let rendition = self.render(lookup, lookup.follow(&earlier.source)?, Some(earlier))?;
+
+        let query = &self.without_earlier_files(query, earlier);
+        let sought = self.sought(query, live_values);
+        let rendition = self.render(sought, snapshot, follow(sought, snapshot, &earlier.source)?, Some(earlier))?;
         let workload = query.workload.clone();
         if let Some(file) = rendition.malformed.difference(&earlier.malformed).next() {
             return Err(PlacementError::Unrenderable { workload, reason: format!("{file} is not valid YAML") });
@@ -195,7 +200,9 @@ impl CommitFiles {
         let is_new =
             |pipeline: &&Pipeline| !earlier.candidates.contains(pipeline) && **pipeline != rendition.source.pipeline;
         for pipeline in rendition.candidates.iter().filter(is_new) {
-            let rendered = lookup.source_among(vec![pipeline.clone()]).ok().and_then(|other| other.rendered);
+            let rendered = select_among(sought, snapshot, &earlier.source.naming, vec![pipeline.clone()])
+                .ok()
+                .and_then(|other| other.rendered);
             if rendered.is_some_and(|other| container_values(&other) != rendition.values) {
                 let origins = vec![rendition.source.pipeline.label(), pipeline.label()];
                 return Err(PlacementError::Ambiguous { workload, origins, files: Vec::new() });
@@ -211,15 +218,11 @@ impl CommitFiles {
             earlier => earlier?,
         };
 
-        let live = self.without_earlier_files(&query.live, &earlier);
+        let query = &self.without_earlier_files(query, &earlier);
         let live_values = query.live_values();
+        let sought = self.sought(query, &live_values);
         let snapshot = Snapshot { edits, ..self.snapshot() };
-        let lookup = Lookup {
-            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
-            snapshot,
-            ..self.lookup(query, &live_values)
-        };
-        self.render(lookup, lookup.follow(&earlier.source)?, Some(&earlier)).map(drop)
+        self.render(sought, snapshot, follow(sought, snapshot, &earlier.source)?, Some(&earlier)).map(drop)
     }
 
     /// Reads the source that this Application or Flux Kustomization syncs, whatever the commit itself declares.
@@ -229,21 +232,18 @@ impl CommitFiles {
         owner: &Value,
         earlier: Option<&Rendition>,
     ) -> Result<Rendition, PlacementError> {
-        let live =
-            earlier.map_or_else(|| query.live.clone(), |earlier| self.without_earlier_files(&query.live, earlier));
+        let query = &earlier.map_or_else(|| query.clone(), |earlier| self.without_earlier_files(query, earlier));
         let live_values = query.live_values();
-        let options = earlier.map_or(&query.options, |earlier| &earlier.source.options);
-        let lookup = Lookup {
-            subject: Subject { catalog: &self.catalog, workload: &query.workload, live: &live },
-            options,
-            ..self.lookup(query, &live_values)
-        };
-        let pipeline = |build| match live.owner() {
+        let sought = self.sought(query, &live_values);
+        let naming = earlier.map_or(&query.options.naming, |earlier| &earlier.source.naming);
+
+        let pipeline = |build| match query.live.owner() {
             Some(release) if release.kind == OwnerKind::HelmRelease => Pipeline::of(build).then(release, 0),
             _ => Pipeline::of(build),
         };
         let builds = self.catalog.source_resolver.builds(&self.catalog.files, owner, &[]);
-        self.render(lookup, lookup.source_among(builds.into_iter().flatten().map(pipeline).collect())?, earlier)
+        let pipelines = builds.into_iter().flatten().map(pipeline).collect();
+        self.render(sought, self.snapshot(), select_among(sought, self.snapshot(), naming, pipelines)?, earlier)
     }
 
     /// Whether a request or limit was taken from a default, although the live owner takes variables from the cluster.
@@ -264,33 +264,32 @@ impl CommitFiles {
 
     /// The installed release stands in for what git lacks. It must not stand in for values that the branch has removed,
     /// or for another version of the chart.
-    fn without_earlier_files(&self, live: &LiveSource, earlier: &Rendition) -> LiveSource {
-        let mut live = live.clone();
-        let (Some(release), Build::Helm(before)) = (&mut live.release, &earlier.leaf) else { return live };
+    fn without_earlier_files(&self, query: &SourceQuery, earlier: &Rendition) -> SourceQuery {
+        let mut query = query.clone();
+        let (Some(release), Build::Helm(before)) = (&mut query.live.release, &earlier.leaf) else { return query };
         remove_keys(&mut release["config"], &earlier.supplied);
         let resolved = earlier.source.pipeline.resolve(&self.catalog, self.snapshot());
         if resolved.is_ok_and(|now| matches!(now.leaf, Build::Helm(helm) if !helm.has_chart_of(before))) {
             release["chart"] = Value::Null;
         }
-        live
+        query
     }
 
     fn render(
         &self,
-        lookup: Lookup<'_>,
+        sought @ Sought { subject, desired, .. }: Sought<'_>,
+        snapshot: Snapshot<'_>,
         selected: Source,
         earlier: Option<&Rendition>,
     ) -> Result<Rendition, PlacementError> {
-        let options = selected.options.clone();
-        let lookup = Lookup { options: &options, ..lookup };
-        let unreadable = |reason| PlacementError::Unrenderable { workload: lookup.subject.workload.clone(), reason };
-        if self.has_uncertain_default(lookup.subject.live, &selected) {
+        let unreadable = |reason| PlacementError::Unrenderable { workload: subject.workload.clone(), reason };
+        if self.has_uncertain_default(subject.live, &selected) {
             return Err(unreadable("the cluster may override the default of a variable in its resources".to_owned()));
         }
-        let release = lookup.subject.live.release.as_ref();
+        let release = subject.live.release.as_ref();
         self.catalog.renderer.take_transient_failure();
-        let leaf = narrow(&self.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
-        let output = self.catalog.renderer.render(lookup.snapshot, &leaf, release);
+        let leaf = narrow(&self.catalog, &selected.resolved.leaf, &subject.definitions());
+        let output = self.catalog.renderer.render(snapshot, &leaf, release);
         if let Some(reason) = self.catalog.renderer.take_transient_failure() {
             return Err(unreadable(reason));
         }
@@ -308,7 +307,15 @@ impl CommitFiles {
                 None => Content::Rendered(workload.clone()),
             },
             (None, Build::Helm(helm)) => {
-                let values = self.catalog.renderer.effective_values(lookup.snapshot, helm, release);
+                let values = self.catalog.renderer.effective_values(snapshot, helm, release);
+                let lookup = Lookup {
+                    subject,
+                    snapshot,
+                    desired,
+                    naming: &selected.naming,
+                    options: &PlacementOptions::default(),
+                    forecast: None,
+                };
                 let chart = UnrenderedChart { lookup, selected: &selected, helm, values: &values };
                 let explain = |problem| format!("{}, and {problem}", incomplete_reason.as_deref().unwrap_or_default());
                 let targets = chart.targets(earlier).map_err(explain).map_err(unreadable)?;
@@ -317,12 +324,12 @@ impl CommitFiles {
             (None, _) => return Err(unreadable(incomplete_reason.unwrap_or_default())),
         };
         Ok(Rendition {
-            values: content.values(lookup.desired),
-            autoscalers: self.autoscalers(lookup.subject.workload, &leaf, &output),
+            values: content.values(desired),
+            autoscalers: self.autoscalers(subject.workload, &leaf, &output),
             incomplete_reason,
+            candidates: ownerless_candidates(sought, snapshot, &selected.naming),
             source: Arc::new(selected),
-            candidates: lookup.ownerless_candidates(),
-            supplied: if let Build::Helm(helm) = &leaf { user_values(lookup.snapshot, helm) } else { Value::Null },
+            supplied: if let Build::Helm(helm) = &leaf { user_values(snapshot, helm) } else { Value::Null },
             malformed: self.malformed_values(&leaf),
             leaf,
             output,

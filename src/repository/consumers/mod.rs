@@ -35,6 +35,7 @@ use self::statement::{PARAMETER, Statement, Text, VARIABLE};
 use super::discovery::catalog::Catalog;
 use super::discovery::helmfile::DEFAULT_ENVIRONMENT;
 use super::files::{ancestors, base_name, folder};
+use super::identify::installed::are_installed;
 
 use super::render::build::{Build, ChartSource, HelmBuild};
 use super::render::helm::user_values;
@@ -408,7 +409,13 @@ impl<'a> EditedFile<'a> {
         let is_other = |other: &HelmBuild| {
             let above = other.files.iter().rev().take_while(|layer| *route == Route::Chart || *layer != file);
             let mut unknown = above.filter(|layer| !self.own_inputs.contains(*layer) && !own.files.contains(layer));
-            unknown.any(|layer| !self.lookup.are_installed(&user_values(snapshot, &build(vec![layer.clone()]))))
+            unknown.any(|layer| {
+                !are_installed(
+                    self.lookup.subject,
+                    self.lookup.snapshot,
+                    &user_values(snapshot, &build(vec![layer.clone()])),
+                )
+            })
         };
         let others = variants.into_iter().map(build).filter(is_other).collect::<Vec<_>>();
         let changes = |other: &HelmBuild| {

@@ -1,12 +1,14 @@
 //! A source that the user has declared, with flags or in `.kapr.yaml`, because no owner can be read.
 
-use super::lookup::Lookup;
-
-use crate::repository::edit::order::looks_shared;
-
 use super::owner::application_sources;
-use crate::repository::files::{Edits, Snapshot, base_name, join};
+use super::subject::Subject;
+use crate::repository::Naming;
+use crate::repository::consumers::stages::stages;
+use crate::repository::files::{Snapshot, base_name, join};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+
+/// The words in a path that mark a layer of values as meant for several environments.
+const SHARED_WORDS: [&str; 5] = ["common", "base", "default", "shared", "global"];
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Declaration {
@@ -31,82 +33,68 @@ impl DeclaredRelease {
     }
 }
 
-impl Lookup<'_> {
-    /// Whether a build is that of the declaration.
-    pub(crate) fn declares(&self, helm: &HelmBuild) -> bool {
-        let declared = self.options.declared_release();
-        helm.uses_release_values
-            && helm.helmfile.is_none()
-            && declared.is_some_and(|own| own.values_files == helm.files)
+/// The values file that a release is taken to have for itself: the last one, unless that is outside git.
+pub(crate) fn own_layer<'a>(
+    subject: Subject<'a>,
+    snapshot: Snapshot<'a>,
+    naming: &Naming,
+    helm: &'a HelmBuild,
+) -> Option<&'a str> {
+    let last = helm.files.last()?;
+    let tracked = helm.files.iter().rfind(|file| snapshot.has(file) || creates(subject, naming, helm, file));
+    Some(snapshot.files.resolve(tracked.filter(|file| !looks_shared(file)).unwrap_or(last)))
+}
+
+/// Whether a file is the last one of the declaration, or an Application's optional last one, and is yet to be created.
+pub(crate) fn creates(subject: Subject<'_>, naming: &Naming, helm: &HelmBuild, file: &String) -> bool {
+    let mut sources = subject.live.owners.iter().flat_map(application_sources);
+    let is_optional = sources.any(|source| source["helm"]["ignoreMissingValueFiles"] == true);
+    (naming.declares(helm) || is_optional) && helm.files.last() == Some(file) && subject.catalog.files.may_create(file)
+}
+
+/// The build under the first name of a release for which it renders the workload.
+pub(crate) fn declared_build(subject: Subject<'_>, declared: &DeclaredRelease) -> HelmBuild {
+    let mut builds = possible_builds(subject, declared);
+    let index = if builds.len() > 1 { builds.iter().position(|helm| is_rendered_by(subject, helm)) } else { None };
+    builds.swap_remove(index.unwrap_or_default())
+}
+
+/// Never empty. They all read the same files.
+pub(crate) fn possible_builds(subject: Subject<'_>, declared: &DeclaredRelease) -> Vec<HelmBuild> {
+    let last_file = declared.values_files.last().map_or("", String::as_str);
+    let helm = HelmBuild {
+        chart: declared.chart_source().unwrap_or_else(|| subject.chart_reading(last_file)),
+        namespace: subject.release_namespace().to_owned(),
+        uses_release_values: true,
+        files: declared.values_files.clone(),
+        ..HelmBuild::default()
+    };
+    let names = possible_release_names(subject, declared);
+    names.into_iter().map(|release_name| HelmBuild { release_name, ..helm.clone() }).collect()
+}
+
+/// Only Helm itself records the name. Argo CD uses that of the Application, unless `releaseName` is set.
+fn possible_release_names(subject: Subject<'_>, declared: &DeclaredRelease) -> Vec<String> {
+    let recorded = subject.live.release_name().filter(|_| subject.live.is_installed_by_helm());
+    let known = subject.live.release_key();
+    if let Some(name) = recorded.or(declared.name.as_deref().filter(|_| known.is_none())) {
+        return vec![name.to_owned()];
     }
 
-    /// The declared values files that git does not have.
-    pub(crate) fn untracked_files<'b>(&self, build: &'b Build) -> Vec<&'b String> {
-        match build {
-            Build::Helm(helm) if self.declares(helm) => {
-                helm.files.iter().filter(|file| !self.snapshot.files.has(file)).collect()
-            }
-            _ => Vec::new(),
-        }
-    }
+    let workload = subject.workload.name.as_str();
+    let chart = declared.chart.as_deref().map(base_name).filter(|name| *name != ".");
+    let prefixes = workload.match_indices('-').map(|(end, _)| &workload[..end]).chain([workload]);
+    let guessed = subject.live.release_label().into_iter().chain(chart).chain(prefixes);
+    known.into_iter().chain(guessed.map(str::to_owned)).collect()
+}
 
-    /// The values file that a release is taken to have for itself: the last one, unless that is outside git.
-    pub(crate) fn own_layer<'h>(&'h self, helm: &'h HelmBuild) -> Option<&'h str> {
-        let last = helm.files.last()?;
-        let tracked = helm.files.iter().rfind(|file| self.snapshot.has(file) || self.creates(helm, file));
-        Some(self.snapshot.files.resolve(tracked.filter(|file| !looks_shared(file)).unwrap_or(last)))
-    }
+/// Whether the path of a values file suggests that several environments read it.
+pub(crate) fn looks_shared(file: &str) -> bool {
+    let is_common = base_name(file) == "values.yaml" || SHARED_WORDS.iter().any(|word| file.contains(word));
+    is_common && stages(file).next().is_none()
+}
 
-    /// Whether a file is the last one of the declaration, or an Application's optional last one, and is yet to be created.
-    pub(crate) fn creates(&self, helm: &HelmBuild, file: &String) -> bool {
-        let mut sources = self.subject.live.owners.iter().flat_map(application_sources);
-        let is_optional = sources.any(|source| source["helm"]["ignoreMissingValueFiles"] == true);
-        (self.declares(helm) || is_optional) && helm.files.last() == Some(file) && self.snapshot.files.may_create(file)
-    }
-
-    /// The build under the first name of a release for which it renders the workload.
-    pub(crate) fn declared_build(&self, declared: &DeclaredRelease) -> HelmBuild {
-        let mut builds = self.possible_builds(declared);
-        let index = if builds.len() > 1 { builds.iter().position(|helm| self.is_rendered_by(helm)) } else { None };
-        builds.swap_remove(index.unwrap_or_default())
-    }
-
-    pub(crate) fn is_rendered_by(&self, helm: &HelmBuild) -> bool {
-        let unedited = Snapshot { edits: &Edits::new(), ..self.snapshot };
-        let output = self.subject.catalog.renderer.render(
-            unedited,
-            &Build::Helm(helm.clone()),
-            self.subject.live.release.as_ref(),
-        );
-        self.subject.workload_index(&output.objects).is_some()
-    }
-
-    /// Never empty. They all read the same files.
-    pub(crate) fn possible_builds(&self, declared: &DeclaredRelease) -> Vec<HelmBuild> {
-        let last_file = declared.values_files.last().map_or("", String::as_str);
-        let helm = HelmBuild {
-            chart: declared.chart_source().unwrap_or_else(|| self.subject.chart_reading(last_file)),
-            namespace: self.subject.release_namespace().to_owned(),
-            uses_release_values: true,
-            files: declared.values_files.clone(),
-            ..HelmBuild::default()
-        };
-        let names = self.possible_release_names(declared);
-        names.into_iter().map(|release_name| HelmBuild { release_name, ..helm.clone() }).collect()
-    }
-
-    /// Only Helm itself records the name. Argo CD uses that of the Application, unless `releaseName` is set.
-    fn possible_release_names(&self, declared: &DeclaredRelease) -> Vec<String> {
-        let recorded = self.subject.live.release_name().filter(|_| self.subject.live.is_installed_by_helm());
-        let known = self.subject.live.release_key();
-        if let Some(name) = recorded.or(declared.name.as_deref().filter(|_| known.is_none())) {
-            return vec![name.to_owned()];
-        }
-
-        let workload = self.subject.workload.name.as_str();
-        let chart = declared.chart.as_deref().map(base_name).filter(|name| *name != ".");
-        let prefixes = workload.match_indices('-').map(|(end, _)| &workload[..end]).chain([workload]);
-        let guessed = self.subject.live.release_label().into_iter().chain(chart).chain(prefixes);
-        known.into_iter().chain(guessed.map(str::to_owned)).collect()
-    }
+pub(crate) fn is_rendered_by(subject: Subject<'_>, helm: &HelmBuild) -> bool {
+    let output = subject.render(Snapshot::unedited(&subject.catalog.files), &Build::Helm(helm.clone()));
+    subject.workload_index(&output.objects).is_some()
 }

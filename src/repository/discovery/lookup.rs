@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::subject::Subject;
 use crate::core::model::resources::ContainerResources;
+use crate::repository::Naming;
 use crate::repository::PlacementOptions;
 use crate::repository::edit::forecast::EditForecast;
 use crate::repository::files::Snapshot;
@@ -16,6 +17,7 @@ pub(crate) struct Lookup<'a> {
     pub subject: Subject<'a>,
     pub snapshot: Snapshot<'a>,
     pub desired: &'a ContainerResources,
+    pub naming: &'a Naming,
     pub options: &'a PlacementOptions,
     /// Only set while rendering ahead, whose placements are discarded.
     pub forecast: Option<&'a EditForecast>,

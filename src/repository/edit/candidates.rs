@@ -24,10 +24,10 @@ pub(super) fn in_order(
     current: &Resources,
     remaining: &Resources,
 ) -> Vec<EditLocation> {
-    let (selected, options) = (verifier.selected, verifier.lookup.options);
+    let (selected, naming) = (verifier.selected, verifier.lookup.naming);
     let snapshot = Snapshot { edits, ..verifier.lookup.snapshot };
     let (lookup, resolved) = (&Lookup { snapshot, ..verifier.lookup }, &selected.resolved);
-    let path_and_file = options.values_paths.get(container).zip(options.named_file());
+    let path_and_file = naming.values_paths.get(container).zip(naming.named_file());
     let probe = || Probe::of(lookup, selected).keys(lookup, &verifier.targets[container], remaining);
     let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
         (_, None, _) => {
@@ -65,8 +65,8 @@ pub(super) fn in_order(
         .concat(),
     };
     // `--file` may also just select the environment, by naming a file that holds no resources.
-    if let Some(file) = options.named_file().filter(|file| !is_kustomization(file))
-        && (options.values_file.is_some() || candidates.iter().any(|location| location.file == file))
+    if let Some(file) = naming.named_file().filter(|file| !is_kustomization(file))
+        && (naming.values_file.is_some() || candidates.iter().any(|location| location.file == file))
     {
         candidates.retain(|location| location.file == file);
     }

@@ -2,9 +2,11 @@
 
 use super::environments::{Affected, InUse};
 use super::verify::Verifier;
-use crate::repository::config::ReleaseEntry;
+use crate::repository::config::{ReleaseEntry, RepositoryConfig};
+use crate::repository::discovery::declaration::own_layer;
 use crate::repository::files::Snapshot;
 use crate::repository::render::build::{Build, HelmBuild};
+use crate::repository::saved::{is_cluster, is_release};
 
 impl Verifier<'_> {
     /// The declared releases that an edit of `file` changes or may change.
@@ -29,7 +31,8 @@ impl Verifier<'_> {
             let reads_new_file = !new_tree.files.has(file) && entry.values_files.iter().any(|layer| layer == file);
             let comparison =
                 if reads_new_file { Ok(true) } else { self.build_differs(&build, &build, new_tree, &[file].into()) };
-            let usage = if is_only_file && self.lookup.is_release(&entry) { InUse::Unlikely } else { InUse::Yes };
+            let usage =
+                if is_only_file && is_release(self.lookup.subject, &entry) { InUse::Unlikely } else { InUse::Yes };
             if comparison != Ok(false) {
                 affected.push(Affected {
                     unrendered_reason: comparison.err(),
@@ -40,7 +43,9 @@ impl Verifier<'_> {
         }
 
         // Only the last file is known to be this environment's.
-        let is_lower_layer = self.lookup.declares(own) && self.lookup.own_layer(own).is_some_and(|last| last != file);
+        let is_lower_layer = self.lookup.naming.declares(own)
+            && own_layer(self.lookup.subject, self.lookup.snapshot, self.lookup.naming, own)
+                .is_some_and(|last| last != file);
         if is_lower_layer {
             affected.push(Affected::certainly(file, "any other environment that reads it".to_owned()));
         }
@@ -49,10 +54,11 @@ impl Verifier<'_> {
 
     fn other_declarations(&self) -> Vec<ReleaseEntry> {
         let lookup = &self.lookup;
-        let mut entries = lookup.config().unwrap_or_default().releases;
+        let mut entries = RepositoryConfig::of(lookup.snapshot).unwrap_or_default().releases;
         entries.retain(|entry| {
-            let is_elsewhere = lookup.subject.live.knows_cluster() && !lookup.is_cluster(entry.cluster.as_ref());
-            is_elsewhere || !lookup.is_release(entry)
+            let is_elsewhere =
+                lookup.subject.live.knows_cluster() && !is_cluster(lookup.subject, entry.cluster.as_ref());
+            is_elsewhere || !is_release(lookup.subject, entry)
         });
         entries
     }

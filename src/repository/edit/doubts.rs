@@ -12,6 +12,7 @@ use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
 use crate::repository::identify::Source;
+use crate::repository::identify::installed::{doubt_about_replaced_values, had_live_resources};
 use crate::repository::render::Output;
 use crate::repository::{PlacementOptions, json};
 
@@ -41,7 +42,7 @@ pub(super) fn about_source(
     // values of its branch.
     let is_reproduced = lookup.options.take_out.is_some() || has_live_resources(lookup, current, lookup.desired);
     let path = lookup.subject.path_behind_plugin(&source.resolved.leaf);
-    let path = path.filter(|_| !is_reproduced && !lookup.had_live_resources(source));
+    let path = path.filter(|_| !is_reproduced && !had_live_resources(lookup.subject, source, lookup.desired));
     doubts.with(path.map(|path| Doubt::PluginChangesResources { path }))
 }
 
@@ -55,8 +56,8 @@ pub(crate) fn about_rendering(source: &Source, output: &Output) -> Doubts {
 pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &Consumers) -> Doubts {
     let Change { source, output, files, replaced } = *change;
     // With this, the checks record what they would otherwise refuse.
-    let options = PlacementOptions { allow_shared: true, ..source.options.clone() };
-    let lookup = Lookup { options: &options, ..before };
+    let options = PlacementOptions { allow_shared: true, ..PlacementOptions::default() };
+    let lookup = Lookup { naming: &source.naming, options: &options, ..before };
     let verifier = Verifier { lookup, selected: source, targets: BTreeMap::new(), goal: ContainerResources::new() };
     let after = Edits::new();
 
@@ -72,7 +73,9 @@ pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &
     let _ = risks.check_other_environments(&verifier, consumers, &after, &edited);
     let _ = risks.check_consumers(&verifier, consumers, &after, &edited);
 
-    let about_release = files.last().and_then(|file| lookup.doubt_about_replaced_values(source, &after, file));
+    let about_release = files
+        .last()
+        .and_then(|file| doubt_about_replaced_values(lookup.subject, lookup.snapshot, source, &after, file, None));
     let unread = unread::inputs(&lookup, &source.resolved.leaf, &after);
     risks.all_doubts().with(about_release).with(unread::doubt(&lookup, source, &unread, replaced))
 }

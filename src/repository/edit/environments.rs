@@ -7,9 +7,11 @@ use serde_json::Value;
 use super::changes::Changes;
 use super::helmfile::{Effect, affected_releases};
 use super::verify::Verifier;
+use crate::repository::config::RepositoryConfig;
 use crate::repository::consumers::stages::{is_sibling_stage, stages, words};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
+use crate::repository::discovery::declaration::own_layer;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::subject::Subject;
@@ -325,7 +327,10 @@ impl Verifier<'_> {
             Build::Helm(HelmBuild { chart, release_name: release, namespace, files, ..HelmBuild::default() })
         };
         let mut builds = other_values.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
-        if !has_owner && helm.uses_release_values && self.lookup.own_layer(helm) == Some(file) {
+        if !has_owner
+            && helm.uses_release_values
+            && own_layer(self.lookup.subject, self.lookup.snapshot, self.lookup.naming, helm) == Some(file)
+        {
             let upper =
                 catalog.values_on_top_of(file).into_iter().filter(|values| !catalog.helmfiles.inputs.contains(*values));
             let upper = upper.filter(|values| self.may_be_environment(helm, values));
@@ -343,7 +348,7 @@ impl Verifier<'_> {
         let Lookup { subject: Subject { catalog, live, .. }, snapshot, .. } = self.lookup;
         let is_named_so =
             stages(file).next().is_some() || words(file).iter().any(|word| ENVIRONMENT_WORDS.contains(&word.as_str()));
-        let declared = self.lookup.config().unwrap_or_default().releases;
+        let declared = RepositoryConfig::of(self.lookup.snapshot).unwrap_or_default().releases;
         let is_declared = declared.iter().flat_map(|entry| &entry.values_files).any(|layer| layer == file);
         if is_named_so || is_declared {
             return true;

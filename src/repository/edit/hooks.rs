@@ -14,26 +14,28 @@ use super::verify::{EditVerdict, Verifier};
 use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{is_well_formed, json_documents};
 use crate::repository::discovery::lookup::Lookup;
-use crate::repository::discovery::pipeline::Pipeline;
-use crate::repository::files::{Edits, base_name, is_yaml};
+use crate::repository::files::{Edits, Snapshot, base_name, is_yaml};
+use crate::repository::identify::Source;
 
-/// `lookup` has the planned edit, and `actual` the contents after the hook. The error says what the hook changes.
-pub(crate) fn verify(lookup: Lookup<'_>, source: &Pipeline, actual: &Edits) -> Result<(), String> {
-    let is_changed = |file: &&String| {
-        let planned = lookup.snapshot.text(file).unwrap_or_default();
-        let is_version_bump =
-            base_name(file) == "Chart.yaml" && without_version(&planned).eq(without_version(&actual[*file]));
-        planned != actual[*file] && !is_version_bump && !(is_yaml(file) && has_same_documents(&planned, &actual[*file]))
-    };
-    let changed = actual.keys().filter(is_changed).map(String::as_str).collect::<BTreeSet<_>>();
-    if changed.is_empty() {
-        return Ok(());
-    }
+/// Those of the `actual` contents after a hook that may render differently than the `planned` ones.
+pub(crate) fn changed_files(planned: Snapshot<'_>, actual: &Edits) -> Edits {
+    let mut changed = actual.clone();
+    changed.retain(|file, text| {
+        let planned = planned.text(file).unwrap_or_default();
+        let is_version_bump = base_name(file) == "Chart.yaml" && without_version(&planned).eq(without_version(text));
+        planned != *text && !is_version_bump && !(is_yaml(file) && has_same_documents(&planned, text))
+    });
+    changed
+}
+
+/// `lookup` has the planned edit. The error says what the hook changes.
+pub(crate) fn verify(lookup: Lookup<'_>, selected: &Source, by_hook: &Edits) -> Result<(), String> {
+    let changed = by_hook.keys().map(String::as_str).collect::<BTreeSet<_>>();
     let mut edits = lookup.snapshot.edits.clone();
-    edits.extend(changed.iter().map(|file| ((*file).to_owned(), actual[*file].clone())));
-    let selected = lookup.source_among(vec![source.clone()]).map_err(|error| error.to_string())?;
+    edits.extend(by_hook.clone());
+
     // Without targets, no difference is expected.
-    let verifier = Verifier { lookup, selected: &selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
+    let verifier = Verifier { lookup, selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
     match verifier.check(&edits, &changed) {
         EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", lookup.subject.workload)),
         EditVerdict::SideEffect { field, .. } => Err(format!("that changes {field}")),

@@ -22,6 +22,7 @@ use super::changes::Changes;
 use super::environments::{Affected, InUse};
 use super::verify::Verifier;
 use crate::manifest::path::Segment;
+use crate::repository::config::RepositoryConfig;
 use crate::repository::discovery::helmfile::fits;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::lookup::Lookup;
@@ -30,6 +31,7 @@ use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{OtherRelease, ReleaseValues};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::saved::is_cluster;
 
 /// What a release may have got from a file.
 struct Reading {
@@ -120,9 +122,10 @@ impl Lookup<'_> {
         let is_of_helmfile = self.subject.catalog.helmfiles.releases.iter().any(|one| {
             fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
         });
-        let is_declared = self.config().unwrap_or_default().releases.iter().any(|entry| {
+        let is_declared = RepositoryConfig::of(self.snapshot).unwrap_or_default().releases.iter().any(|entry| {
             let is_in_namespace = entry.namespace.as_ref().is_none_or(|own| *own == release.namespace);
-            let is_its_entry = entry.name == release.name && is_in_namespace && self.is_cluster(entry.cluster.as_ref());
+            let is_its_entry =
+                entry.name == release.name && is_in_namespace && is_cluster(self.subject, entry.cluster.as_ref());
             is_its_entry && (entry.chart.is_some() || entry.values_files != [file])
         });
         is_of_helmfile || is_declared

@@ -11,6 +11,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
+use crate::repository::discovery::declaration::creates;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
 use crate::repository::discovery::subject::Subject;
@@ -169,11 +170,11 @@ pub(crate) fn in_values(
         for (index, file) in values_files(lookup, helm).iter().enumerate() {
             let is_top_layer = index == 0;
             // Without an owner, there is no way to tell which other releases read the lower layers.
-            let is_declared = lookup.declares(helm) && helm.files.contains(file);
+            let is_declared = lookup.naming.declares(helm) && helm.files.contains(file);
             if is_top_layer
                 || is_declared
                 || !resolved.parents.is_empty()
-                || lookup.options.named_file() == Some(file.as_str())
+                || lookup.naming.named_file() == Some(file.as_str())
             {
                 let has_only_defaults =
                     (file.ends_with("/values.yaml") || helm.helmfile.is_some()) && helm.files.is_empty();
@@ -221,7 +222,7 @@ fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
         .rev()
         .cloned()
         .chain(defaults)
-        .filter(|file| lookup.snapshot.has(file) || lookup.creates(helm, file));
+        .filter(|file| lookup.snapshot.has(file) || creates(lookup.subject, lookup.naming, helm, file));
     files.map(|file| lookup.snapshot.files.resolve(&file).to_owned()).collect()
 }
 

@@ -25,6 +25,7 @@ use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, value_at};
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::consumers::stages::{stages, words};
+use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Snapshot, base_name, folder};
 use crate::repository::identify::Source;
@@ -35,9 +36,6 @@ use crate::repository::render::build::Build;
 /// The words in the name of a patch that say nothing about its purpose.
 const GENERAL_WORDS: &str = "patch patches patched overlay override overrides custom merge strategic json values \
     deploy sts ds helm release hr app yaml yml";
-
-/// The words in a path that mark a layer of values as meant for several environments.
-const SHARED_WORDS: [&str; 5] = ["common", "base", "default", "shared", "global"];
 
 /// Sorts first an unshared file that sets one of the `remaining` values today, and last a file that nothing syncs.
 pub(super) fn sort(
@@ -119,12 +117,6 @@ fn may_be_home(verifier: &Verifier<'_>, location: &EditLocation) -> bool {
         return helm.files.iter().all(|layer| layer == file);
     }
     helm.files.contains(file) && !looks_shared(file)
-}
-
-/// Whether the path of a values file suggests that several environments read it.
-pub(crate) fn looks_shared(file: &str) -> bool {
-    let is_common = base_name(file) == "values.yaml" || SHARED_WORDS.iter().any(|word| file.contains(word));
-    is_common && stages(file).next().is_none()
 }
 
 fn sets_any(snapshot: Snapshot<'_>, location: &EditLocation, values: &Resources) -> bool {

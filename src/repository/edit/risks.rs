@@ -6,6 +6,7 @@ use super::environments::{Affected, InUse};
 use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
+use crate::repository::identify::installed::doubt_about_replaced_values;
 
 use crate::core::model::suggestion::Hint;
 
@@ -92,7 +93,15 @@ impl Risks {
         edits: &Edits,
         file: &String,
     ) -> Result<(), PlacementError> {
-        self.doubts = self.doubts.clone().with(lookup.doubt_about_replaced_values(selected, edits, file));
+        let merge_base = lookup.options.take_out.as_ref().map(|take_out| &take_out.base_files);
+        self.doubts = self.doubts.clone().with(doubt_about_replaced_values(
+            lookup.subject,
+            lookup.snapshot,
+            selected,
+            edits,
+            file,
+            merge_base,
+        ));
         self.doubts.check(selected.basis, lookup.subject.workload, file)
     }
 

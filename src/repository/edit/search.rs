@@ -86,17 +86,8 @@ struct Search<'a> {
 }
 
 /// Finds the edit that gives a workload its desired resources. Writes nothing to the work tree.
-pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placement, PlacementError> {
-    let source = lookup.identify()?;
-    place_in(lookup, &source, consumers).or_else(|error| {
-        let Some(options) = &source.alternative else { return Err(error) };
-        let other = Lookup { options, ..lookup }.identify();
-        other.and_then(|other| place_in(lookup, &other, consumers)).map_err(|_| error)
-    })
-}
-
-fn place_in(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Result<Placement, PlacementError> {
-    let lookup = Lookup { options: &selected.options, ..lookup };
+pub(crate) fn place(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Result<Placement, PlacementError> {
+    let lookup = Lookup { naming: &selected.naming, ..lookup };
     let desired = lookup.desired;
     let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
     let output = lookup.render(lookup.snapshot, &leaf);
@@ -174,8 +165,8 @@ impl Search<'_> {
         // Git reports the changes in a submodule as those of its directory.
         let in_git = |file: String| lookup.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
         let inputs = builds.flat_map(|build| lookup.subject.catalog.inputs(build).ordered.clone()).map(in_git);
-        let has_saved_overlay = lookup.options.file.is_some() && lookup.options.named_by != Some(NamedBy::Flags);
-        let declaration = (lookup.options.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
+        let has_saved_overlay = lookup.naming.file.is_some() && lookup.naming.named_by != Some(NamedBy::Flags);
+        let declaration = (lookup.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
         let unsynced =
             files.keys().filter(|file| is_unsynced(lookup, selected, file)).cloned().collect::<BTreeSet<_>>();
         // Only the live Application shows that no other repository syncs it.
@@ -334,11 +325,11 @@ impl Search<'_> {
         if let Some(file) = lookup.subject.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
         }
-        let origin = match (lookup.options.values_paths.get(name), lookup.options.values_file.as_ref()) {
+        let origin = match (lookup.naming.values_paths.get(name), lookup.naming.values_file.as_ref()) {
             (Some(path), Some(file)) => format!("{path} of {file}"),
             _ => selected.pipeline.label(),
         };
-        let is_hard_coded = !lookup.options.values_paths.contains_key(name)
+        let is_hard_coded = !lookup.naming.values_paths.contains_key(name)
             && is_hard_coded(lookup, &selected.resolved.leaf, &self.current[name]);
         PlacementError::NoEffect { container, origin, is_hard_coded }
     }

@@ -43,7 +43,7 @@ struct State {
 
 struct Remover<'a> {
     lookup: Lookup<'a>,
-    selected: Source,
+    selected: &'a Source,
     take_out: &'a TakeOut,
     /// The chart generates a password in each render, and may put its checksum into an annotation.
     is_random: bool,
@@ -52,18 +52,17 @@ struct Remover<'a> {
 /// Removes what it can, and then has `place` write the remaining values.
 pub(crate) fn then_place(
     lookup: Lookup<'_>,
+    selected: &Source,
     take_out: &TakeOut,
-    place: impl Fn(Lookup<'_>) -> Result<Placement, PlacementError>,
+    place: impl Fn(Snapshot<'_>, &ContainerResources) -> Result<Placement, PlacementError>,
 ) -> Result<Placement, PlacementError> {
-    let selected = lookup.identify()?;
-    let options = selected.options.clone();
     let is_random = matches!(selected.resolved.leaf, Build::Helm(_)) && {
         let Lookup { subject: Subject { catalog, live, .. }, snapshot, .. } = lookup;
         let output = catalog.renderer.render(snapshot, &selected.resolved.leaf, live.release.as_ref());
         catalog.renderer.render_again(snapshot, &selected.resolved.leaf, live.release.as_ref(), &output).objects
             != output.objects
     };
-    let remover = Remover { lookup: Lookup { options: &options, ..lookup }, selected, take_out, is_random };
+    let remover = Remover { lookup, selected, take_out, is_random };
     let first = remover.render(lookup.snapshot.edits.clone());
     let last = std::iter::successors(first.clone(), |state| remover.next(state)).last();
     let has_no_replacement = |one: &Setting| lookup.desired.amount(&one.slot).is_none();
@@ -75,13 +74,12 @@ pub(crate) fn then_place(
             values: format_values(&stuck),
         });
     }
-    let Some((first, last)) = first.zip(last) else { return place(lookup) };
+    let Some((first, last)) = first.zip(last) else { return place(lookup.snapshot, lookup.desired) };
     // The default of a chart that is not rendered must not be written out again.
     let is_restored =
         |one: &Setting| first.values.amount(&one.slot) != last.values.amount(&one.slot) && take_out.base.has(one);
     let desired = &lookup.desired.settings().filter(|one| !is_restored(one)).collect();
-    let mut placement =
-        place(Lookup { snapshot: Snapshot { edits: &last.edits, ..lookup.snapshot }, desired, ..lookup })?;
+    let mut placement = place(Snapshot { edits: &last.edits, ..lookup.snapshot }, desired)?;
     for (file, edited) in &mut placement.files {
         if let Some((base, current)) = take_out.base_files.get(file).zip(lookup.snapshot.text(file)) {
             *edited = spelling::as_in_base(base, &current, edited);
@@ -185,7 +183,7 @@ impl Remover<'_> {
         let lookup = Lookup { desired: &self.take_out.rejected, ..self.lookup };
         let mut values = ContainerResources::new();
         for name in lookup.desired.keys() {
-            let target = Target::find(&lookup, &self.selected, pattern.as_ref().unwrap_or(&own), name, None).ok()?;
+            let target = Target::find(&lookup, self.selected, pattern.as_ref().unwrap_or(&own), name, None).ok()?;
             values.insert(name.clone(), target.read(&own));
             for path in json::leaves(&own).into_keys().filter(|path| target.key_at(path).is_some()).collect::<Vec<_>>()
             {

@@ -3,12 +3,13 @@
 use serde_json::Value;
 
 use super::locations::{EditLocation, Preference};
-use crate::core::model::resources::Resources;
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::chart_template;
 use crate::manifest::path::{Segment, Shape};
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::ResolvedPipeline;
-use crate::repository::files::child;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::{Snapshot, child};
 use crate::repository::json::{self, key};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -27,30 +28,6 @@ pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resour
         lookup.subject.catalog.renderer.chart(lookup.snapshot, &helm.chart, lookup.subject.live.release.as_ref());
     unpacked
         .is_ok_and(|unpacked| unpacked.chart.templates.iter().any(|text| !matching_blocks(text, current).is_empty()))
-}
-
-/// Whether a local chart hard-codes the live resources of the desired containers, or has none at all, and no value mentions
-/// resources.
-pub(crate) fn ignores_values(lookup: &Lookup<'_>, chart: &str, installed: &Value) -> bool {
-    let source = ChartSource::Local(chart.to_owned());
-    let Ok(unpacked) =
-        lookup.subject.catalog.renderer.chart(lookup.snapshot, &source, lookup.subject.live.release.as_ref())
-    else {
-        return false;
-    };
-    let templates = &unpacked.chart.templates;
-
-    let mut values = [installed, &unpacked.chart.defaults].into_iter().map(Value::to_string);
-    let has_key =
-        values.any(|text| text.contains("resources") || text.contains("\"cpu\"") || text.contains("\"memory\""));
-    let is_literal =
-        templates.iter().all(|text| text.matches("resources").count() == chart_template::blocks(text).len());
-
-    let is_in_template = lookup.desired.keys().all(|name| {
-        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
-        live.is_empty() || templates.iter().any(|text| !matching_blocks(text, &live).is_empty())
-    });
-    !has_key && is_literal && is_in_template
 }
 
 /// Locations of the literal blocks in a local chart's templates that equal a container's `current` resources.
@@ -74,4 +51,32 @@ pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, cur
         }
     }
     locations
+}
+
+/// Whether a local chart hard-codes the live resources of the desired containers, or has none at all, and no value mentions
+/// resources.
+pub(crate) fn ignores_values(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    desired: &ContainerResources,
+    chart: &str,
+    installed: &Value,
+) -> bool {
+    let source = ChartSource::Local(chart.to_owned());
+    let Ok(unpacked) = subject.catalog.renderer.chart(snapshot, &source, subject.live.release.as_ref()) else {
+        return false;
+    };
+    let templates = &unpacked.chart.templates;
+
+    let mut values = [installed, &unpacked.chart.defaults].into_iter().map(Value::to_string);
+    let has_key =
+        values.any(|text| text.contains("resources") || text.contains("\"cpu\"") || text.contains("\"memory\""));
+    let is_literal =
+        templates.iter().all(|text| text.matches("resources").count() == chart_template::blocks(text).len());
+
+    let is_in_template = desired.keys().all(|name| {
+        let live = json::container_resources(subject.live.with_pods(), name).unwrap_or_default();
+        live.is_empty() || templates.iter().any(|text| !matching_blocks(text, &live).is_empty())
+    });
+    !has_key && is_literal && is_in_template
 }

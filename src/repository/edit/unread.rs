@@ -6,6 +6,7 @@ use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::Doubt;
 use crate::repository::files::Edits;
 use crate::repository::identify::Source;
+use crate::repository::identify::installed::had_live_resources;
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
@@ -26,7 +27,7 @@ impl Placement {
 /// A note on each input that kapr cannot read.
 pub(super) fn inputs(lookup: &Lookup<'_>, leaf: &Build, edited: &Edits) -> Vec<String> {
     let mut unread = Vec::from_iter(leaf.unread_reason().map(|reason| format!("{reason}; {MAY_OVERRIDE}")));
-    for file in lookup.untracked_files(leaf) {
+    for file in lookup.naming.untracked_files(lookup.snapshot.files, leaf) {
         let effect = if edited.contains_key(file) {
             "kapr creates it, and the deploy must read it".to_owned()
         } else {
@@ -47,6 +48,7 @@ pub(super) fn doubt(
     let has_live_values = current.iter().all(|(name, values)| {
         json::container_resources(lookup.subject.live.with_pods(), name).is_none_or(|live| live == *values)
     });
-    let note = unread.first().filter(|_| !has_live_values && !lookup.had_live_resources(source))?;
+    let note =
+        unread.first().filter(|_| !has_live_values && !had_live_resources(lookup.subject, source, lookup.desired))?;
     Some(Doubt::UnreadInput { note: note.clone() })
 }

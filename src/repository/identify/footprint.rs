@@ -4,9 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::repository::discovery::lookup::Lookup;
+use super::guess::unowned::unowned_pipelines;
+use super::{Sought, unrelated_repository};
+use crate::repository::Naming;
+use crate::repository::discovery::declaration::possible_builds;
 use crate::repository::discovery::owner::refers_to;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
 use crate::repository::json::{items, string};
 use crate::repository::render::build::Build;
 
@@ -36,109 +41,111 @@ impl Footprint {
     }
 }
 
-impl Lookup<'_> {
-    /// The owners that the repository declares for the workload, innermost only.
-    pub(crate) fn declared_owners(&self) -> Vec<Value> {
-        let resolve = |pipeline: Pipeline| pipeline.resolve(self.subject.catalog, self.snapshot).ok();
-        self.subject
-            .chain()
-            .pipelines(self.snapshot)
-            .into_iter()
-            .filter_map(resolve)
-            .filter_map(|mut one| Some(one.parents.pop()?.owner))
-            .collect()
+/// The owners that the repository declares for the workload, innermost only.
+pub(crate) fn declared_owners(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Vec<Value> {
+    let resolve = |pipeline: Pipeline| pipeline.resolve(subject.catalog, snapshot).ok();
+    subject
+        .chain()
+        .pipelines(snapshot)
+        .into_iter()
+        .filter_map(resolve)
+        .filter_map(|mut one| Some(one.parents.pop()?.owner))
+        .collect()
+}
+
+/// The manifests and kustomizations among which a workload is sought if no owner points to its source. The builds of
+/// a chart are left out: they are guessed from the installed values, which a branch changes.
+pub(crate) fn ownerless_candidates(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Pipeline> {
+    if sought.subject.live.release_name().is_some() && naming.named_file().is_none() {
+        return Vec::new();
+    }
+    let mut pipelines = if sought.subject.chain().pipelines(snapshot).is_empty() {
+        unowned_pipelines(sought, snapshot, naming)
+    } else {
+        Vec::new()
+    };
+    pipelines.retain(|pipeline| matches!(pipeline.root, Build::Manifests(_)));
+    pipelines
+}
+
+pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Footprint {
+    let mut footprint = Footprint::default();
+    if unrelated_repository(sought.subject, naming).is_some() {
+        return footprint;
     }
 
-    /// The manifests and kustomizations among which a workload is sought if no owner points to its source. The builds of
-    /// a chart are left out: they are guessed from the installed values, which a branch changes.
-    pub(crate) fn ownerless_candidates(&self) -> Vec<Pipeline> {
-        if self.subject.live.release_name().is_some() && self.options.named_file().is_none() {
-            return Vec::new();
-        }
-        let mut pipelines = if self.subject.chain().pipelines(self.snapshot).is_empty() {
-            self.unowned_pipelines()
-        } else {
-            Vec::new()
-        };
-        pipelines.retain(|pipeline| matches!(pipeline.root, Build::Manifests(_)));
-        pipelines
+    let mut pipelines = sought.subject.chain().pipelines(snapshot);
+    let is_owner_known = sought.subject.live.owner().is_some_and(|owner| sought.subject.live.object(&owner).is_some());
+    if pipelines.is_empty() && (!is_owner_known || naming.names_source()) {
+        pipelines = unowned_pipelines(sought, snapshot, naming);
+        pipelines.extend(pipelines_without_entry(sought, snapshot, naming, &pipelines));
+        footprint.files.extend(sought.subject.catalog.helmfiles.inputs.iter().cloned());
     }
-
-    pub(crate) fn footprint(&self) -> Footprint {
-        let mut footprint = Footprint::default();
-        if self.unrelated_repository().is_some() {
-            return footprint;
-        }
-
-        let mut pipelines = self.subject.chain().pipelines(self.snapshot);
-        let is_owner_known = self.subject.live.owner().is_some_and(|owner| self.subject.live.object(&owner).is_some());
-        if pipelines.is_empty() && (!is_owner_known || self.options.names_source()) {
-            pipelines = self.unowned_pipelines();
-            pipelines.extend(self.pipelines_without_entry(&pipelines));
-            footprint.files.extend(self.subject.catalog.helmfiles.inputs.iter().cloned());
-        }
-        let declared = self.options.declared_release().map(|declared| self.possible_builds(declared).swap_remove(0));
-        pipelines.extend(declared.map(|helm| Pipeline::of(Build::Helm(helm))));
-        footprint.files.extend(self.files_with_owner_inputs());
-        let definitions = self.subject.definitions();
-        for pipeline in pipelines {
-            let leaf = match pipeline.resolve(self.subject.catalog, self.snapshot) {
-                Ok(resolved) => {
-                    footprint.files.extend(self.subject.override_files(&resolved));
-                    footprint.owners.extend(resolved.parents.last().map(|stage| stage.owner["spec"].clone()));
-                    for stage in &resolved.parents {
-                        footprint.owner_files.extend(self.subject.catalog.inputs(&stage.build).files.iter().cloned());
-                    }
-                    narrow(self.subject.catalog, &resolved.leaf, &definitions)
+    let declared = naming.declared_release().map(|declared| possible_builds(sought.subject, declared).swap_remove(0));
+    pipelines.extend(declared.map(|helm| Pipeline::of(Build::Helm(helm))));
+    footprint.files.extend(files_with_owner_inputs(sought.subject, snapshot));
+    let definitions = sought.subject.definitions();
+    for pipeline in pipelines {
+        let leaf = match pipeline.resolve(sought.subject.catalog, snapshot) {
+            Ok(resolved) => {
+                footprint.files.extend(sought.subject.override_files(&resolved));
+                footprint.owners.extend(resolved.parents.last().map(|stage| stage.owner["spec"].clone()));
+                for stage in &resolved.parents {
+                    footprint.owner_files.extend(sought.subject.catalog.inputs(&stage.build).files.iter().cloned());
                 }
-                // A parent cannot be rendered, so any of its files may matter.
-                Err(Some(_)) => pipeline.root,
-                Err(None) => continue,
-            };
-            if matches!(leaf, Build::Unsupported(_)) {
-                footprint.files.extend(self.files_in_owner_paths());
+                narrow(sought.subject.catalog, &resolved.leaf, &definitions)
             }
-            let inputs = self.subject.catalog.inputs(&leaf);
-            let targets = inputs.files.iter().map(|file| self.snapshot.files.resolve(file).to_owned());
-            footprint.files.extend(inputs.files.iter().cloned().chain(targets));
-            footprint.builds.push(leaf);
+            // A parent cannot be rendered, so any of its files may matter.
+            Err(Some(_)) => pipeline.root,
+            Err(None) => continue,
+        };
+        if matches!(leaf, Build::Unsupported(_)) {
+            footprint.files.extend(files_in_owner_paths(sought.subject));
         }
-        footprint
+        let inputs = sought.subject.catalog.inputs(&leaf);
+        let targets = inputs.files.iter().map(|file| snapshot.files.resolve(file).to_owned());
+        footprint.files.extend(inputs.files.iter().cloned().chain(targets));
+        footprint.builds.push(leaf);
+    }
+    footprint
+}
+
+/// The further candidates, if the saved file is out of date.
+fn pipelines_without_entry(
+    sought: Sought<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+    known: &[Pipeline],
+) -> Vec<Pipeline> {
+    if !naming.has_saved_file() {
+        return Vec::new();
     }
 
-    /// The further candidates, if the saved file is out of date.
-    fn pipelines_without_entry(&self, known: &[Pipeline]) -> Vec<Pipeline> {
-        if !self.options.has_saved_file() {
-            return Vec::new();
-        }
+    let mut pipelines = unowned_pipelines(sought, snapshot, &naming.without_source());
+    pipelines.retain(|pipeline| !known.contains(pipeline));
+    pipelines
+}
 
-        let mut pipelines = Lookup { options: &self.options.without_source(), ..*self }.unowned_pipelines();
-        pipelines.retain(|pipeline| !known.contains(pipeline));
-        pipelines
-    }
+/// The files in the directories that the live owners sync.
+fn files_in_owner_paths(subject: Subject<'_>) -> Vec<String> {
+    let paths = subject.live.owner_paths();
+    paths.iter().flat_map(|path| subject.catalog.files.under(path)).map(str::to_owned).collect()
+}
 
-    /// The files in the directories that the live owners sync.
-    fn files_in_owner_paths(&self) -> Vec<String> {
-        let paths = self.subject.live.owner_paths();
-        paths.iter().flat_map(|path| self.snapshot.files.under(path)).map(str::to_owned).collect()
+/// The files that may define a ConfigMap or Secret from which a live owner of Flux takes variables or values.
+fn files_with_owner_inputs(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Vec<String> {
+    let references = subject.live.owners.iter().flat_map(|owner| {
+        items(&owner["spec"]["postBuild"]["substituteFrom"]).iter().chain(items(&owner["spec"]["valuesFrom"]))
+    });
+    let mut files = Vec::new();
+    for reference in references {
+        let generator = if reference["kind"] == "Secret" { "secretGenerator" } else { "configMapGenerator" };
+        let is_definition = |object: &Value| {
+            refers_to(reference, object) || items(&object[generator]).iter().any(|one| one["name"] == reference["name"])
+        };
+        let mentions = snapshot.files.texts().filter(|(_, text)| text.contains(string(&reference["name"])));
+        let defining = mentions.filter(|(file, _)| snapshot.cached_documents(file).iter().any(is_definition));
+        files.extend(defining.map(|(file, _)| file.to_owned()));
     }
-
-    /// The files that may define a ConfigMap or Secret from which a live owner of Flux takes variables or values.
-    fn files_with_owner_inputs(&self) -> Vec<String> {
-        let references = self.subject.live.owners.iter().flat_map(|owner| {
-            items(&owner["spec"]["postBuild"]["substituteFrom"]).iter().chain(items(&owner["spec"]["valuesFrom"]))
-        });
-        let mut files = Vec::new();
-        for reference in references {
-            let generator = if reference["kind"] == "Secret" { "secretGenerator" } else { "configMapGenerator" };
-            let is_definition = |object: &Value| {
-                refers_to(reference, object)
-                    || items(&object[generator]).iter().any(|one| one["name"] == reference["name"])
-            };
-            let mentions = self.snapshot.files.texts().filter(|(_, text)| text.contains(string(&reference["name"])));
-            let defining = mentions.filter(|(file, _)| self.snapshot.cached_documents(file).iter().any(is_definition));
-            files.extend(defining.map(|(file, _)| file.to_owned()));
-        }
-        files
-    }
+    files
 }

@@ -2,105 +2,118 @@
 
 use serde_json::Value;
 
-use super::Source;
+use super::guess::deployed::{files_of, rendered_by};
 use super::guess::facts::contradictions;
-use crate::core::model::resources::ResourceKey;
+use super::guess::helmfile::possible_environments;
+use super::guess::release::installed_values;
+use super::guess::unowned::possible_values_files;
+use super::{Sought, Source};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::repository::Naming;
 use crate::repository::discovery::history::DeployHistory;
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::Build;
 use crate::repository::render::helm::user_values;
 
-impl Lookup<'_> {
-    /// Compares the values that `edits` replace in `file` with the installed ones. The release's other files and `--set`
-    /// flags are unknown, so if no deployed revision had the installed values, a later layer may override the edit.
-    pub(crate) fn doubt_about_replaced_values(&self, source: &Source, edits: &Edits, file: &String) -> Option<Doubt> {
-        let (installed, Build::Helm(helm)) = (self.installed_values()?, &source.resolved.leaf) else { return None };
-        let has_layers = !helm.files.is_empty() || helm.helmfile.is_some();
-        if !helm.uses_release_values || !source.resolved.parents.is_empty() || !has_layers {
-            return None;
-        }
-
-        let in_git = self.values_in(source, self.snapshot.edits)?;
-        let mut paths = Vec::from_iter(json::differences(&in_git, &self.values_in(source, edits)?));
-        paths.retain(|path| differs_at(path, &in_git, installed.config));
-        if paths.is_empty() {
-            return None;
-        }
-
-        let mut revisions = DeployHistory::of(self.subject).deployable(std::slice::from_ref(file));
-        revisions.extend(self.options.take_out.as_ref().map(|take_out| take_out.base_files.clone()));
-        let mut deployable = revisions.iter().filter_map(|revision| self.values_in(source, revision));
-        if deployable.any(|values| !paths.iter().any(|path| differs_at(path, &values, installed.config))) {
-            return None;
-        }
-
-        paths.retain(|path| !json::get(&in_git, path).is_null());
-        let supplier = installed.suppliers(&paths).first().copied();
-        Some(match supplier.filter(|_| helm.helmfile.is_none() && !self.declares(helm)) {
-            Some(other) => Doubt::ResourcesFromOtherFile { other: other.to_owned() },
-            None => Doubt::ResourcesDiffer { file: file.clone() },
-        })
+/// Compares the values that `edits` replace in `file` with the installed ones. The release's other files and `--set`
+/// flags are unknown, so if no deployed revision had the installed values, a later layer may override the edit.
+pub(crate) fn doubt_about_replaced_values(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    source: &Source,
+    edits: &Edits,
+    file: &String,
+    merge_base: Option<&Edits>,
+) -> Option<Doubt> {
+    let (installed, Build::Helm(helm)) = (installed_values(subject, snapshot)?, &source.resolved.leaf) else {
+        return None;
+    };
+    let has_layers = !helm.files.is_empty() || helm.helmfile.is_some();
+    if !helm.uses_release_values || !source.resolved.parents.is_empty() || !has_layers {
+        return None;
     }
 
-    fn values_in(&self, source: &Source, edits: &Edits) -> Option<Value> {
-        let snapshot = Snapshot { edits, ..self.snapshot };
-        let Build::Helm(helm) = source.pipeline.resolve(self.subject.catalog, snapshot).ok()?.leaf else { return None };
-        Some(user_values(snapshot, &helm))
+    let in_git = values_in(subject, snapshot, source, snapshot.edits)?;
+    let mut paths = Vec::from_iter(json::differences(&in_git, &values_in(subject, snapshot, source, edits)?));
+    paths.retain(|path| differs_at(path, &in_git, installed.config));
+    if paths.is_empty() {
+        return None;
     }
 
-    /// Whether a revision of the source that may have been deployed renders the live resources of the desired containers.
-    pub(crate) fn had_live_resources(&self, source: &Source) -> bool {
-        let has_live_resources = |edits: &Edits| {
-            let rendered =
-                Lookup { snapshot: Snapshot { edits, ..self.snapshot }, ..*self }.rendered_by(&source.pipeline);
-            rendered.is_some_and(|rendered| {
-                let mut names = self.desired.keys();
-                names.all(|name| {
-                    json::container_resources(&rendered, name)
-                        == json::container_resources(&self.subject.live.workload, name)
-                })
-            })
-        };
-        self.subject.live.operated.is_none()
-            && DeployHistory::of(self.subject)
-                .deployable(&self.files_of(&source.resolved))
-                .iter()
-                .any(has_live_resources)
+    let mut revisions = DeployHistory::of(subject).deployable(std::slice::from_ref(file));
+    revisions.extend(merge_base.cloned());
+    let mut deployable = revisions.iter().filter_map(|revision| values_in(subject, snapshot, source, revision));
+    if deployable.any(|values| !paths.iter().any(|path| differs_at(path, &values, installed.config))) {
+        return None;
     }
 
-    /// Whether no other file supplies an installed value that this one lacks.
-    pub(crate) fn is_only_values_file(&self, file: &str) -> bool {
-        self.installed_values().is_some_and(|installed| installed.other_layer(&installed.values_of(file)).is_none())
-    }
-
-    /// Whether the release is known to have these values.
-    pub(crate) fn are_installed(&self, values: &Value) -> bool {
-        self.installed_values().is_some_and(|installed| {
-            let has_all_keys = json::leaves(values).keys().all(|path| !json::get(installed.config, path).is_null());
-            has_all_keys && contradictions(values, installed.config) == 0
-        })
-    }
-
-    /// A release that `--set` has made equal to another environment leaves no trace, once Helm has dropped its revisions.
-    pub(super) fn lookalike_note(&self, leaf: &Build) -> Option<String> {
-        let Build::Helm(helm) = leaf else { return None };
-        if self.options.names_source() || self.options.allow_shared || self.subject.live.owner().is_some() {
-            return None;
-        }
-
-        let installed = self.installed_values()?;
-        let (candidates, flag) = match helm.helmfile {
-            Some(_) => (self.possible_environments().len(), "--environment"),
-            None => (self.possible_values_files(installed).len(), "--values-file"),
-        };
-        let chosen = leaf.label();
-        (candidates > 1).then(|| {
-        format!("only resources, replicas or tags single out {chosen}; if this cluster has another source, name it with {flag}")
+    paths.retain(|path| !json::get(&in_git, path).is_null());
+    let supplier = installed.suppliers(&paths).first().copied();
+    Some(match supplier.filter(|_| helm.helmfile.is_none() && !source.naming.declares(helm)) {
+        Some(other) => Doubt::ResourcesFromOtherFile { other: other.to_owned() },
+        None => Doubt::ResourcesDiffer { file: file.clone() },
     })
+}
+
+fn values_in(subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Source, edits: &Edits) -> Option<Value> {
+    let snapshot = Snapshot { edits, ..snapshot };
+    let Build::Helm(helm) = source.pipeline.resolve(subject.catalog, snapshot).ok()?.leaf else { return None };
+    Some(user_values(snapshot, &helm))
+}
+
+/// Whether a revision of the source that may have been deployed renders the live resources of the desired containers.
+pub(crate) fn had_live_resources(subject: Subject<'_>, source: &Source, desired: &ContainerResources) -> bool {
+    let has_live_resources = |edits: &Edits| {
+        let rendered = rendered_by(subject, Snapshot { files: &subject.catalog.files, edits }, &source.pipeline);
+        rendered.is_some_and(|rendered| {
+            let mut names = desired.keys();
+            names.all(|name| {
+                json::container_resources(&rendered, name) == json::container_resources(&subject.live.workload, name)
+            })
+        })
+    };
+    subject.live.operated.is_none()
+        && DeployHistory::of(subject).deployable(&files_of(subject, &source.resolved)).iter().any(has_live_resources)
+}
+
+/// Whether no other file supplies an installed value that this one lacks.
+pub(crate) fn is_only_values_file(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &str) -> bool {
+    installed_values(subject, snapshot)
+        .is_some_and(|installed| installed.other_layer(&installed.values_of(file)).is_none())
+}
+
+/// Whether the release is known to have these values.
+pub(crate) fn are_installed(subject: Subject<'_>, snapshot: Snapshot<'_>, values: &Value) -> bool {
+    installed_values(subject, snapshot).is_some_and(|installed| {
+        let has_all_keys = json::leaves(values).keys().all(|path| !json::get(installed.config, path).is_null());
+        has_all_keys && contradictions(values, installed.config) == 0
+    })
+}
+
+/// A release that `--set` has made equal to another environment leaves no trace, once Helm has dropped its revisions.
+pub(super) fn lookalike_note(
+    sought: Sought<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+    leaf: &Build,
+) -> Option<String> {
+    let Build::Helm(helm) = leaf else { return None };
+    if naming.names_source() || sought.accepts_twins || sought.subject.live.owner().is_some() {
+        return None;
     }
+
+    let installed = installed_values(sought.subject, snapshot)?;
+    let (candidates, flag) = match helm.helmfile {
+        Some(_) => (possible_environments(sought.subject, snapshot, naming).len(), "--environment"),
+        None => (possible_values_files(sought.subject, naming, installed).len(), "--values-file"),
+    };
+    let chosen = leaf.label();
+    (candidates > 1).then(|| {
+    format!("only resources, replicas or tags single out {chosen}; if this cluster has another source, name it with {flag}")
+})
 }
 
 /// Whether Helm values have another quantity at a path than the installed ones.

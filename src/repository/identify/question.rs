@@ -4,15 +4,19 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::guess::deployed::{lasting_mismatch, workload_mismatch};
+use super::guess::helmfile::{possible_environments, select_in_helmfiles};
+use super::guess::release::{InstalledValues, formerly_equal_files, installed_values};
+use super::guess::search::select;
+use super::{Basis, Sought};
+use crate::repository::Naming;
 use crate::repository::discovery::history::DeployHistory;
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::saved::release_identity;
 
-use super::Basis;
 use super::guess::facts::{Mismatch, Remaining, rule_out};
-use super::guess::release::InstalledValues;
-use crate::repository::PlacementOptions;
+use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
-use crate::repository::edit::order::looks_shared;
 use crate::repository::error::{Absence, PlacementError};
 use crate::repository::files::{Snapshot, ancestors, folder};
 use crate::repository::json::{self, merge_maps};
@@ -39,174 +43,178 @@ pub enum Question {
     BehindPlugin { path: String },
 }
 
-impl Lookup<'_> {
-    /// `None` if the error is not about the choice of a source, or if no flag could name it.
-    pub(crate) fn question_after(&self, error: &PlacementError) -> Option<Question> {
-        let deployed = DeployHistory::of(self.subject).branch;
-        Lookup { snapshot: Snapshot { edits: &deployed.contents, ..self.snapshot }, ..*self }.question(error)
+/// `None` if the error is not about the choice of a source, or if no flag could name it.
+pub(crate) fn question_after(sought: Sought<'_>, naming: &Naming, error: &PlacementError) -> Option<Question> {
+    question(sought, DeployHistory::of(sought.subject).tip(), naming, error)
+}
+
+fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: &PlacementError) -> Option<Question> {
+    if let Some(chart) = sought.subject.chart_behind_plugin().filter(|_| !naming.names_source()) {
+        let release = release_identity(sought.subject, None).qualified_name();
+        return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
     }
 
-    fn question(&self, error: &PlacementError) -> Option<Question> {
-        if let Some(chart) = self.subject.chart_behind_plugin().filter(|_| !self.options.names_source()) {
-            let release = self.release_identity(None).qualified_name();
-            return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
-        }
+    if matches!(error, PlacementError::Unrenderable { .. })
+        && !naming.names_source()
+        && let Some(path) = select(sought, snapshot, naming)
+            .ok()
+            .and_then(|source| sought.subject.path_behind_plugin(&source.resolved.leaf))
+    {
+        return Some(Question::BehindPlugin { path });
+    }
 
-        if matches!(error, PlacementError::Unrenderable { .. })
-            && !self.options.names_source()
-            && let Some(path) =
-                self.select().ok().and_then(|source| self.subject.path_behind_plugin(&source.resolved.leaf))
+    if matches!(error, PlacementError::Unverified { .. } | PlacementError::Unremovable { .. }) {
+        return confirming_question(sought, snapshot, naming);
+    }
+
+    let files = match error {
+        PlacementError::Ambiguous { files, .. } => files.clone(),
+        _ if naming.names_source() => return None,
+        PlacementError::Absent { cause: Absence::NotRendered { .. }, .. } | PlacementError::Unrenderable { .. }
+            if !sought.subject.chain().pipelines(snapshot).is_empty() =>
         {
-            return Some(Question::BehindPlugin { path });
-        }
-
-        if matches!(error, PlacementError::Unverified { .. } | PlacementError::Unremovable { .. }) {
-            return self.confirming_question();
-        }
-
-        let files = match error {
-            PlacementError::Ambiguous { files, .. } => files.clone(),
-            _ if self.options.names_source() => return None,
-            PlacementError::Absent { cause: Absence::NotRendered { .. }, .. } | PlacementError::Unrenderable { .. }
-                if !self.subject.chain().pipelines(self.snapshot).is_empty() =>
-            {
-                return None;
-            }
-            PlacementError::Absent { .. }
-            | PlacementError::Unrenderable { .. }
-            | PlacementError::SplitValues { .. }
-            | PlacementError::OtherEnvironment { .. }
-            | PlacementError::Unconfirmed { .. } => Vec::new(),
-            _ => return None,
-        };
-
-        let owner = self.subject.live.owner();
-        let has_rivals = matches!(error, PlacementError::Ambiguous { .. } | PlacementError::Unconfirmed { .. });
-        if !self.subject.chain().pipelines(self.snapshot).is_empty() {
-            return has_rivals.then_some(Question::File { owner, choices: files });
-        }
-        if !self.subject.helmfile_releases().is_empty() {
-            let choices = self.possible_environments();
-            // One environment may stand for several, through a variable in a path.
-            let is_within_one = choices.len() == 1 && !files.is_empty();
-            return Some(if is_within_one {
-                Question::File { owner, choices: files }
-            } else {
-                Question::Environment { choices }
-            });
-        }
-        if has_rivals && !self.subject.live.is_installed_by_helm() && !self.subject.definitions().is_empty() {
-            return Some(Question::File { owner, choices: self.possible_manifests() });
-        }
-        self.release_question()
-    }
-
-    /// The values files of the workload's Helmfile release. Those of an environment that a fact contradicts would mislead.
-    pub(crate) fn helmfile_values_files(&self, error: &PlacementError) -> Vec<String> {
-        let selected = self.select_in_helmfiles().and_then(Result::ok);
-        let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
-        let possible = self.possible_environments();
-
-        let mut own = self.subject.helmfile_releases();
-        own.retain(|release| id.map_or_else(|| possible.contains(&release.environment.name), |id| release.is(id)));
-        prefer(
-            &mut own,
-            |release| matches!(error, PlacementError::Unconfirmed { origin, .. } if *origin == release.label()),
-        );
-
-        let mut all = Vec::new();
-        for release in own {
-            let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
-            all.extend(files.filter(|file| !all.contains(file)).collect::<Vec<_>>());
-        }
-        all
-    }
-
-    /// For an overlay that kapr has found without its owner, if naming it would remove every doubt.
-    fn confirming_question(&self) -> Option<Question> {
-        let guessed = self.select().ok().filter(|source| source.basis == Basis::Guess && !source.doubts.is_empty())?;
-        let path = guessed.pipeline.root.label();
-
-        let options = PlacementOptions { file: Some(path.clone()), ..self.options.clone() };
-        let named = Lookup { options: &options, ..*self }.select().ok()?;
-        let is_overlay = matches!(named.resolved.leaf, Build::Manifests(_));
-        (is_overlay && named.doubts.is_empty())
-            .then(|| Question::File { owner: self.subject.live.owner(), choices: vec![path] })
-    }
-
-    fn release_question(&self) -> Option<Question> {
-        let mut charts = self.subject.local_charts();
-        // Argo CD leaves no trace of a chart that sets no label.
-        if self.subject.live.release.is_none()
-            && self.subject.live.chart_label().is_none()
-            && self.subject.live.owner().is_some()
-        {
-            charts = self.subject.catalog.charts(|chart| chart["type"] != "library");
-        }
-        if charts.is_empty() && !self.subject.live.is_installed_by_helm() {
             return None;
         }
+        PlacementError::Absent { .. }
+        | PlacementError::Unrenderable { .. }
+        | PlacementError::SplitValues { .. }
+        | PlacementError::OtherEnvironment { .. }
+        | PlacementError::Unconfirmed { .. } => Vec::new(),
+        _ => return None,
+    };
 
-        Some(Question::Release {
-            release: self.release_identity(None).qualified_name(),
-            charts: charts.into_iter().map(|chart| if chart.is_empty() { "." } else { chart }.to_owned()).collect(),
-            values_files: self.installed_values().and_then(|installed| self.only_layers(installed)).unwrap_or_default(),
-        })
+    let owner = sought.subject.live.owner();
+    let has_rivals = matches!(error, PlacementError::Ambiguous { .. } | PlacementError::Unconfirmed { .. });
+    if !sought.subject.chain().pipelines(snapshot).is_empty() {
+        return has_rivals.then_some(Question::File { owner, choices: files });
     }
-
-    /// The one file that gives the installed values on top of the common files, with those.
-    fn only_layers(&self, installed: InstalledValues<'_>) -> Option<Vec<String>> {
-        let stable = installed.stable_paths();
-        let own_files = installed.suppliers(&stable).into_iter().filter(|file| !looks_shared(file));
-        let mut all = own_files.map(|file| self.with_common_files(file, installed)).collect::<Vec<_>>();
-        all.retain(|layers| {
-            let mut values = json!({});
-            merge_maps(&mut values, &layers.iter().map(|file| installed.values_of(file)).collect::<Vec<_>>());
-            Mismatch::between(&values, installed.config).source.is_empty() && installed.other_layer(&values).is_none()
+    if !sought.subject.helmfile_releases().is_empty() {
+        let choices = possible_environments(sought.subject, snapshot, naming);
+        // One environment may stand for several, through a variable in a path.
+        let is_within_one = choices.len() == 1 && !files.is_empty();
+        return Some(if is_within_one {
+            Question::File { owner, choices: files }
+        } else {
+            Question::Environment { choices }
         });
-        let former = self.formerly_equal_files();
-        all.pop().filter(|layers| all.is_empty() && former.iter().all(|file| layers.iter().any(|layer| layer == file)))
+    }
+    if has_rivals && !sought.subject.live.is_installed_by_helm() && !sought.subject.definitions().is_empty() {
+        return Some(Question::File { owner, choices: possible_manifests(sought.subject, snapshot) });
+    }
+    release_question(sought.subject, snapshot)
+}
+
+/// The values files of the workload's Helmfile release. Those of an environment that a fact contradicts would mislead.
+pub(crate) fn helmfile_values_files(
+    sought: Sought<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+    error: &PlacementError,
+) -> Vec<String> {
+    let selected = select_in_helmfiles(sought, snapshot, naming).and_then(Result::ok);
+    let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
+    let possible = possible_environments(sought.subject, snapshot, naming);
+
+    let mut own = sought.subject.helmfile_releases();
+    own.retain(|release| id.map_or_else(|| possible.contains(&release.environment.name), |id| release.is(id)));
+    prefer(
+        &mut own,
+        |release| matches!(error, PlacementError::Unconfirmed { origin, .. } if *origin == release.label()),
+    );
+
+    let mut all = Vec::new();
+    for release in own {
+        let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
+        all.extend(files.filter(|file| !all.contains(file)).collect::<Vec<_>>());
+    }
+    all
+}
+
+/// For an overlay that kapr has found without its owner, if naming it would remove every doubt.
+fn confirming_question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Option<Question> {
+    let guessed = select(sought, snapshot, naming)
+        .ok()
+        .filter(|source| source.basis == Basis::Guess && !source.doubts.is_empty())?;
+    let path = guessed.pipeline.root.label();
+
+    let with_flag = Naming { file: Some(path.clone()), ..naming.clone() };
+    let named = select(sought, snapshot, &with_flag).ok()?;
+    let is_overlay = matches!(named.resolved.leaf, Build::Manifests(_));
+    (is_overlay && named.doubts.is_empty())
+        .then(|| Question::File { owner: sought.subject.live.owner(), choices: vec![path] })
+}
+
+fn release_question(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<Question> {
+    let mut charts = subject.local_charts();
+    // Argo CD leaves no trace of a chart that sets no label.
+    if subject.live.release.is_none() && subject.live.chart_label().is_none() && subject.live.owner().is_some() {
+        charts = subject.catalog.charts(|chart| chart["type"] != "library");
+    }
+    if charts.is_empty() && !subject.live.is_installed_by_helm() {
+        return None;
     }
 
-    /// The files beside or above `file` that look shared and whose keys are all installed, and then `file`.
-    fn with_common_files(&self, file: &str, installed: InstalledValues<'_>) -> Vec<String> {
-        let files = self.snapshot.files;
-        let mut layers = vec![file.to_owned()];
-        for directory in ancestors(file).chain([""]) {
-            let beside = files.under(directory).filter(|other| folder(other) == directory && looks_shared(other));
-            for common in
-                beside.filter(|other| self.subject.catalog.may_be_values(other) && !files.is_default_values(other))
-            {
-                let values = installed.values_of(common);
-                if json::leaves(&values).keys().all(|path| !json::get(installed.config, path).is_null()) {
-                    layers.insert(0, common.to_owned());
-                }
+    Some(Question::Release {
+        release: release_identity(subject, None).qualified_name(),
+        charts: charts.into_iter().map(|chart| if chart.is_empty() { "." } else { chart }.to_owned()).collect(),
+        values_files: installed_values(subject, snapshot)
+            .and_then(|installed| only_layers(subject, snapshot, installed))
+            .unwrap_or_default(),
+    })
+}
+
+/// The one file that gives the installed values on top of the common files, with those.
+fn only_layers(subject: Subject<'_>, snapshot: Snapshot<'_>, installed: InstalledValues<'_>) -> Option<Vec<String>> {
+    let stable = installed.stable_paths();
+    let own_files = installed.suppliers(&stable).into_iter().filter(|file| !looks_shared(file));
+    let mut all = own_files.map(|file| with_common_files(subject, file, installed)).collect::<Vec<_>>();
+    all.retain(|layers| {
+        let mut values = json!({});
+        merge_maps(&mut values, &layers.iter().map(|file| installed.values_of(file)).collect::<Vec<_>>());
+        Mismatch::between(&values, installed.config).source.is_empty() && installed.other_layer(&values).is_none()
+    });
+    let former = formerly_equal_files(subject, snapshot);
+    all.pop().filter(|layers| all.is_empty() && former.iter().all(|file| layers.iter().any(|layer| layer == file)))
+}
+
+/// The files beside or above `file` that look shared and whose keys are all installed, and then `file`.
+fn with_common_files(subject: Subject<'_>, file: &str, installed: InstalledValues<'_>) -> Vec<String> {
+    let files = &subject.catalog.files;
+    let mut layers = vec![file.to_owned()];
+    for directory in ancestors(file).chain([""]) {
+        let beside = files.under(directory).filter(|other| folder(other) == directory && looks_shared(other));
+        for common in beside.filter(|other| subject.catalog.may_be_values(other) && !files.is_default_values(other)) {
+            let values = installed.values_of(common);
+            if json::leaves(&values).keys().all(|path| !json::get(installed.config, path).is_null()) {
+                layers.insert(0, common.to_owned());
             }
         }
-        layers
     }
+    layers
+}
 
-    /// The manifests and kustomizations that render the workload. A base counts too, because it may have been applied.
-    fn possible_manifests(&self) -> Vec<String> {
-        let catalog = self.subject.catalog;
-        let definitions = self.subject.definitions().into_iter();
-        let all = definitions.flat_map(|file| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file)));
+/// The manifests and kustomizations that render the workload. A base counts too, because it may have been applied.
+fn possible_manifests(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Vec<String> {
+    let catalog = subject.catalog;
+    let definitions = subject.definitions().into_iter();
+    let all = definitions.flat_map(|file| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file)));
 
-        let mut rendered = Vec::new();
-        let mut unknown = Vec::new();
-        for file in all.collect::<BTreeSet<_>>() {
-            let output = catalog.renderer.render(self.snapshot, &Build::of_file(&file), None);
-            let pipeline = Pipeline::of(Build::of_file(&file));
-            let inputs = catalog.inputs(&pipeline.root).ordered.clone();
-            if output.incomplete_reason.is_some() {
-                unknown.push(file);
-            } else if let Some(mismatch) = self.lasting_mismatch(&inputs, |then| then.workload_mismatch(&pipeline)) {
-                rendered.push((file, mismatch));
-            }
+    let mut rendered = Vec::new();
+    let mut unknown = Vec::new();
+    for file in all.collect::<BTreeSet<_>>() {
+        let output = catalog.renderer.render(snapshot, &Build::of_file(&file), None);
+        let pipeline = Pipeline::of(Build::of_file(&file));
+        let inputs = catalog.inputs(&pipeline.root).ordered.clone();
+        if output.incomplete_reason.is_some() {
+            unknown.push(file);
+        } else if let Some(mismatch) =
+            lasting_mismatch(subject, snapshot, &inputs, |then| workload_mismatch(subject, then, &pipeline))
+        {
+            rendered.push((file, mismatch));
         }
-        if rule_out(&mut rendered, |(_, mismatch)| mismatch.clone()) == Remaining::Contradicted {
-            rendered.clear();
-        }
-        rendered.into_iter().map(|(file, _)| file).chain(unknown).collect()
     }
+    if rule_out(&mut rendered, |(_, mismatch)| mismatch.clone()) == Remaining::Contradicted {
+        rendered.clear();
+    }
+    rendered.into_iter().map(|(file, _)| file).chain(unknown).collect()
 }

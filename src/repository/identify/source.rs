@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::repository::PlacementOptions;
+use crate::repository::Naming;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline};
 use crate::repository::doubt::{Doubt, Doubts};
 
@@ -18,6 +18,7 @@ pub(crate) enum Basis {
     Guess,
 }
 
+#[derive(Clone)]
 pub(crate) struct Source {
     pub pipeline: Pipeline,
     pub resolved: ResolvedPipeline,
@@ -33,16 +34,16 @@ pub(crate) struct Source {
     /// The other Helmfile environments or declarations that the cluster may have. An edit must change all of them.
     pub twins: Vec<Pipeline>,
     /// The flags and the saved entry that have led to it.
-    pub options: PlacementOptions,
-    /// The options to try if it takes no edit, because an entry of `.kapr.yaml` may be out of date.
-    pub alternative: Option<PlacementOptions>,
+    pub naming: Naming,
+    /// The naming to try if it takes no edit, because an entry of `.kapr.yaml` may be out of date.
+    pub alternative: Option<Naming>,
 }
 
 impl Basis {
-    pub(super) const fn of(options: &PlacementOptions, is_named_by_owner: bool) -> Self {
-        if options.names_chart() {
+    pub(super) const fn of(naming: &Naming, is_named_by_owner: bool) -> Self {
+        if naming.names_chart() {
             Self::Declaration
-        } else if options.file.is_some() {
+        } else if naming.file.is_some() {
             Self::Flag
         } else if is_named_by_owner {
             Self::Owner
@@ -57,33 +58,33 @@ impl Source {
         pipeline: Pipeline,
         resolved: ResolvedPipeline,
         rendered: Option<Value>,
-        options: &PlacementOptions,
+        naming: &Naming,
     ) -> Self {
         Self {
             pipeline,
             resolved,
             rendered,
-            basis: Basis::of(options, false),
+            basis: Basis::of(naming, false),
             doubts: Doubts::default(),
             note: None,
             is_named_by_owner: false,
             twins: Vec::new(),
-            options: options.clone(),
+            naming: naming.clone(),
             alternative: None,
         }
     }
 
     pub(super) fn named_by_owner(self) -> Self {
-        Self { basis: Basis::of(&self.options, true), is_named_by_owner: true, ..self }
+        Self { basis: Basis::of(&self.naming, true), is_named_by_owner: true, ..self }
     }
 
     pub(super) fn doubted(self, doubts: impl IntoIterator<Item = Doubt>) -> Self {
         Self { doubts: self.doubts.with(doubts), ..self }
     }
 
-    /// For a search that has narrowed its options by itself.
-    pub(super) fn chosen_with(self, options: &PlacementOptions) -> Self {
-        Self { basis: Basis::of(options, self.is_named_by_owner), options: options.clone(), ..self }
+    /// For a search that has narrowed its naming by itself.
+    pub(super) fn chosen_with(self, naming: &Naming) -> Self {
+        Self { basis: Basis::of(naming, self.is_named_by_owner), naming: naming.clone(), ..self }
     }
 
     /// This render of a source that was identified in another revision.
@@ -94,7 +95,7 @@ impl Source {
             note: earlier.note.clone(),
             is_named_by_owner: earlier.is_named_by_owner,
             twins: earlier.twins.clone(),
-            options: earlier.options.clone(),
+            naming: earlier.naming.clone(),
             alternative: earlier.alternative.clone(),
             ..self
         }

@@ -42,8 +42,7 @@ pub(super) fn with_shared_owner(cluster: &str) -> WorkTree {
 }
 
 fn source(tree: &WorkTree) -> Result<String, PlacementError> {
-    let (repository, workload, desired) = tree.request();
-    Ok(repository.lookup(&workload, &tree.live, &desired, &tree.options).identify()?.pipeline.root.label())
+    Ok(tree.identify()?.pipeline.root.label())
 }
 
 #[rstest]

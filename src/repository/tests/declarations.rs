@@ -24,7 +24,7 @@ pub(super) fn central(prod: &str, test: &str) -> WorkTree {
 pub(super) fn declare(tree: &mut WorkTree, last_file: &str) {
     let values_files = vec!["env/common.yaml".to_owned(), last_file.to_owned()];
     let release = DeclaredRelease { name: None, chart: Some("chart".to_owned()), values_files };
-    tree.options = PlacementOptions::default().with_release(release);
+    tree.options.naming = Naming::default().with_release(release);
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn values_from_outside_git_do_not_stop_the_choice() {
         helmfile(&[("prod.yaml", "site: www\n"), ("test.yaml", "site: test\n")], "{site: www, key: a, mail: b}");
     assert_eq!(tree.edit(&["prod.yaml"]).unverified(), None);
 
-    tree.options.declaration = Some(Declaration::Environment("test".to_owned()));
+    tree.options.naming.declaration = Some(Declaration::Environment("test".to_owned()));
     assert!(matches!(tree.place(), Err(PlacementError::OtherEnvironment { .. })));
-    tree.options.declaration = Some(Declaration::Environment("live".to_owned()));
+    tree.options.naming.declaration = Some(Declaration::Environment("live".to_owned()));
     assert!(matches!(tree.place(), Err(PlacementError::UnknownEnvironment { .. })));
 }
 
@@ -127,7 +127,7 @@ fn values_from_outside_git_do_not_stop_the_choice() {
 fn an_environment_is_declared_once() {
     let mut tree = helmfile(&[("prod.yaml", "{}\n"), ("test.yaml", "{}\n")], "key: a\n");
     assert!(matches!(tree.place(), Err(PlacementError::Ambiguous { .. })));
-    tree.options.declaration = Some(Declaration::Environment("prod".to_owned()));
+    tree.options.naming.declaration = Some(Declaration::Environment("prod".to_owned()));
     tree.edit(&[CONFIG_FILE, "prod.yaml"]);
 
     tree.put("prod.yaml", "{}\n");

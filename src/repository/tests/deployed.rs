@@ -37,8 +37,7 @@ pub(super) fn commit(tree: &mut WorkTree, date: &str, file: &str, text: &str) {
 
 /// `None` if several sources fit.
 fn source(tree: &WorkTree) -> Option<String> {
-    let (repository, workload, desired) = tree.request();
-    match repository.lookup(&workload, &tree.live, &desired, &tree.options).identify() {
+    match tree.identify() {
         Ok(selected) => Some(selected.pipeline.label()),
         Err(PlacementError::Ambiguous { .. }) => None,
         Err(other) => panic!("{other}"),

@@ -246,7 +246,7 @@ fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
     ];
     let mut tree = installed(&files, &format!("{LARGER_RESOURCES}image: {{tag: abc}}\n"));
     assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
-    tree.options.values_file = Some("chart/values-test.yaml".to_owned());
+    tree.options.naming.values_file = Some("chart/values-test.yaml".to_owned());
     tree.assert_edit(&[CONFIG_FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
 }
 
@@ -312,9 +312,9 @@ fn a_file_that_the_release_does_not_confirm_is_refused(
 fn a_named_file_that_a_later_file_overrides_is_refused() {
     let (common, prod) = (format!("team: shop\n{RESOURCES}"), format!("env: prod\n{LARGER_RESOURCES}"));
     let mut tree = installed(&[("common.yaml", &common), ("prod.yaml", &prod)], &format!("team: shop\n{prod}"));
-    tree.options.values_file = Some("common.yaml".to_owned());
+    tree.options.naming.values_file = Some("common.yaml".to_owned());
     assert!(tree.refusal().contains("the installed release has the resources from prod.yaml"));
-    tree.options.values_file = Some("prod.yaml".to_owned());
+    tree.options.naming.values_file = Some("prod.yaml".to_owned());
     assert!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified().unwrap().contains("also has values from common.yaml"));
     let rendered = tree.render("helm template web chart -f common.yaml -f prod.yaml");
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "250m");
@@ -344,9 +344,9 @@ fn values_behind_a_linked_directory_are_shared(#[case] target: &str) {
         let source = format!("{{path: chart, helm: {{releaseName: web, valueFiles: [../envs/{name}/values.yaml]}}}}");
         tree.put(&format!("argo/{name}.yaml"), &application(&format!("web-{name}"), &source));
     }
-    tree.options.values_file = Some("envs/prod/values.yaml".to_owned());
+    tree.options.naming.values_file = Some("envs/prod/values.yaml".to_owned());
     assert_eq!(tree.refusal(), "editing envs/prod/values.yaml would also change Application web-dr (argo/dr.yaml)");
-    tree.options.values_file = None;
+    tree.options.naming.values_file = None;
     let before = tree.render("helm template web chart -f envs/dr/values.yaml");
     tree.edit(&["argo/prod.yaml"]);
     assert_eq!(tree.render("helm template web chart -f envs/dr/values.yaml"), before);
@@ -407,7 +407,7 @@ fn an_app_of_apps_environment_that_fails_to_render_is_not_ruled_out() {
     ]);
     let refusal = tree.refusal();
     assert!(refusal.contains("(root/values-prod.yaml) may be its source too, but cannot be rendered"), "{refusal}");
-    tree.options.file = Some("root/values-test.yaml".to_owned());
+    tree.options.naming.file = Some("root/values-test.yaml".to_owned());
     assert_eq!(tree.edit(&[CONFIG_FILE, "root/values-test.yaml"]).unverified(), None);
 }
 

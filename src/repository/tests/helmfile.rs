@@ -136,7 +136,8 @@ fn environments_with_equal_values_need_a_flag() {
     assert_eq!(tree.advice().question, Some(Question::Environment { choices: vec!["prod".into(), "test".into()] }));
     tree.options.allow_shared = true;
     assert_eq!(tree.place().unwrap().files.keys().collect::<Vec<_>>(), ["chart/values.yaml"]);
-    tree.options = PlacementOptions { values_file: Some("prod.yaml".to_owned()), ..PlacementOptions::default() };
+    tree.options = PlacementOptions::default();
+    tree.options.naming.values_file = Some("prod.yaml".to_owned());
     let (prod, test) = ("helm template web chart -f prod.yaml", "helm template web chart -f test.yaml");
     tree.assert_edit(&[CONFIG_FILE, "prod.yaml"], |tree| tree.render(prod), &[test]);
 }
@@ -147,7 +148,7 @@ fn chart_defaults_are_shared_with_the_other_environments() {
     let mut tree = tree("[{site: '{{ .Values.site }}'}]", &[], "site: prod\n");
     let refusal = tree.refusal();
     assert!(refusal.contains("would also change release web in environment test"), "{refusal}");
-    tree.options.values_file = Some("chart/values.yaml".to_owned());
+    tree.options.naming.values_file = Some("chart/values.yaml".to_owned());
     assert!(tree.refusal().starts_with("editing chart/values.yaml would also change release web in environment test"));
 }
 

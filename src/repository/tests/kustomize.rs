@@ -79,7 +79,7 @@ fn the_owner_selects_an_overlay_that_another_includes() {
 #[ignore = "needs kubectl"]
 fn a_named_base_is_refused_while_another_overlay_reads_it() {
     let mut tree = overlay("");
-    tree.options.file = Some("base/web.yaml".to_owned());
+    tree.options.naming.file = Some("base/web.yaml".to_owned());
     assert_eq!(tree.refusal(), "editing base/web.yaml would also change dev/kustomization.yaml");
 }
 
@@ -117,9 +117,9 @@ fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] fiel
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
     assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
     assert_eq!(tree.choices()[0], "base/kustomization.yaml");
-    tree.options.file = Some("base".to_owned());
+    tree.options.naming.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
-    (tree.live.workload, tree.options.file) = (render_prod(&tree).remove(0), None);
+    (tree.live.workload, tree.options.naming.file) = (render_prod(&tree).remove(0), None);
     tree.assert_edit(&["base/web.yaml"], render_prod, &[]);
 }
 
@@ -138,7 +138,7 @@ fn a_linked_kustomization_is_another_environment(#[case] link: &str, #[case] tar
         tree.put("argo/test.yaml", &application("web-test", "{path: test}"));
     }
     assert_eq!(tree.place().unwrap().files.keys().collect::<Vec<_>>(), ["argo/prod.yaml"]);
-    tree.options.file = Some("base/web.yaml".to_owned());
+    tree.options.naming.file = Some("base/web.yaml".to_owned());
     let refusal = tree.refusal();
     assert!(refusal.starts_with("editing base/web.yaml would also change") && refusal.contains("test"), "{refusal}");
     tree.options.allow_shared = true;
@@ -163,7 +163,7 @@ fn a_kustomize_error_is_not_quoted() {
 fn a_workload_from_helm_charts_is_refused() {
     let mut tree = WorkTree::new(&[("prod/kustomization.yaml", "helmCharts: [{name: web}]\n")]);
     assert!(tree.refusal().starts_with("no tracked file produces deployment/web"));
-    tree.options.file = Some("prod".to_owned());
+    tree.options.naming.file = Some("prod".to_owned());
     let refusal = tree.refusal();
     assert!(refusal.contains("kubectl kustomize failed: helmCharts is not supported"), "{refusal}");
 }
@@ -183,7 +183,7 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] fields: String) {
     tree.put("prod/kustomization.yaml", &format!("{kustomization}secretGenerator: [{{name: db, envs: [.env]}}]\n"));
     let refusal = tree.refusal();
     assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
-    tree.options.file = Some("test".to_owned());
+    tree.options.naming.file = Some("test".to_owned());
     assert_eq!(tree.place().unwrap().unverified(), None);
 }
 
@@ -204,8 +204,11 @@ fn a_base_that_may_have_been_applied_directly_is_advised() {
     let overlay = "resources: [../base]\nimages: [{name: web, newTag: v2}]\n";
     let mut tree = WorkTree::new(&BASE).with(&[("eu/kustomization.yaml", overlay), ("us/kustomization.yaml", overlay)]);
     tree.live.workload = json_documents(WEB).remove(0);
-    tree.options.file = Some(tree.choices().remove(0));
-    assert_eq!((tree.options.file.as_deref(), tree.options.allow_shared), (Some("base/kustomization.yaml"), false));
+    tree.options.naming.file = Some(tree.choices().remove(0));
+    assert_eq!(
+        (tree.options.naming.file.as_deref(), tree.options.allow_shared),
+        (Some("base/kustomization.yaml"), false)
+    );
     assert_eq!(Vec::from_iter(tree.advice().shared_with.unwrap()), ["eu/kustomization.yaml", "us/kustomization.yaml"]);
 }
 
@@ -244,8 +247,8 @@ fn a_stage_on_which_another_builds_is_an_environment_of_its_own() {
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
     assert!(matches!(tree.place(), Err(PlacementError::Unconfirmed { .. })));
 
-    tree.options.file = Some("prod".to_owned());
+    tree.options.naming.file = Some("prod".to_owned());
     assert!(matches!(tree.place(), Err(PlacementError::Shared { .. })));
-    tree.options.file = Some("staging".to_owned());
+    tree.options.naming.file = Some("staging".to_owned());
     tree.edit(&[CONFIG_FILE, "staging/kustomization.yaml", "staging/web-resources.yaml"]);
 }

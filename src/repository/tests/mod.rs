@@ -33,6 +33,7 @@ mod shared_paths;
 mod sparse_values;
 mod without_tools;
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -141,8 +142,8 @@ impl WorkTree {
 
     /// Passes `--values-file FILE --values-path app=PATH`.
     fn values(mut self, file: &str, path: &str) -> Self {
-        self.options.values_file = Some(file.to_owned());
-        self.options.values_paths.insert("app".to_owned(), path.to_owned());
+        self.options.naming.values_file = Some(file.to_owned());
+        self.options.naming.values_paths.insert("app".to_owned(), path.to_owned());
         self
     }
 
@@ -158,6 +159,16 @@ impl WorkTree {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.workload_name.into() };
         (repository, workload, containers(&[("app", "requests.cpu=250m")]))
+    }
+
+    fn identify(&self) -> Result<identify::Source, PlacementError> {
+        let (repository, workload, desired) = self.request();
+        let subject = repository.subject(&workload, &self.live);
+        identify(
+            Sought { subject, desired: &desired, accepts_twins: false },
+            repository.snapshot(),
+            &self.options.naming,
+        )
     }
 
     fn place(&self) -> Result<Placement, PlacementError> {

@@ -85,7 +85,7 @@ fn a_parked_copy_is_neither_another_source_nor_another_environment() {
         stages("", &[("older/web.yaml", &copy)]).edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
     assert!(placement.unverified().unwrap().contains("older/web.yaml"));
     let mut clusters = stages("", &[("clusters/eu/web.yaml", &copy), ("clusters/us/web.yaml", &copy)]);
-    clusters.options.file = Some(clusters.choices().remove(0));
+    clusters.options.naming.file = Some(clusters.choices().remove(0));
     assert_eq!(clusters.edit(&[CONFIG_FILE, "clusters/eu/web.yaml"]).unverified(), None);
 }
 
@@ -98,7 +98,7 @@ fn the_values_in_one_of_two_parked_copies_are_not_edited_on_a_guess() {
     let mut tree = WorkTree::new(&[("a/web.yaml", &copy), ("b/web.yaml", &copy)]).argo("web").without_tools();
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
     assert!(tree.refusal().contains("several sources"), "{}", tree.refusal());
-    tree.options.file = Some(tree.choices().remove(1));
+    tree.options.naming.file = Some(tree.choices().remove(1));
     tree.edit(&[CONFIG_FILE, "b/web.yaml"]);
 }
 

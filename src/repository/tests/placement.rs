@@ -64,7 +64,7 @@ fn allow_shared_lists_every_workload_in_every_environment() {
     ];
     let mut tree = environments(BLOCK, "", RESOURCES).with(&files);
     tree.options.allow_shared = true;
-    tree.options.values_file = Some("chart/values-prod.yaml".to_owned());
+    tree.options.naming.values_file = Some("chart/values-prod.yaml".to_owned());
     let want = [
         "Deployment mail (app: requests.cpu 100m -> 250m)",
         "Deployment mail of Application web-eu (argo/eu.yaml)",

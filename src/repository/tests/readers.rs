@@ -29,7 +29,7 @@ fn beside_worker(files: &[(&str, &str)], values: &str) -> WorkTree {
         has_owner: false,
     };
     tree.live.other_releases.push(OtherRelease { values, release });
-    tree.options.values_file = Some("prod.yaml".to_owned());
+    tree.options.naming.values_file = Some("prod.yaml".to_owned());
     tree
 }
 
@@ -65,7 +65,7 @@ const MOSTLY_OVERRIDDEN: &str = "domain: example.com\nlog: debug\nport: 81\n";
 fn sharing(file: &str, text: &str, of_worker: &str) -> WorkTree {
     let mut tree = beside_worker(&[("prod.yaml", ""), (file, text)], of_worker);
     tree.live.release = installed(&[(file, text)], text).live.release;
-    tree.options.values_file = Some(file.to_owned());
+    tree.options.naming.values_file = Some(file.to_owned());
     tree
 }
 

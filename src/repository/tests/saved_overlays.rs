@@ -13,9 +13,9 @@ fn twins() -> WorkTree {
 
 fn after_choosing_eu() -> WorkTree {
     let mut tree = twins();
-    tree.options.file = Some("eu".to_owned());
+    tree.options.naming.file = Some("eu".to_owned());
     tree.edit(&[CONFIG_FILE, "eu/all.yaml"]);
-    tree.options.file = None;
+    tree.options.naming.file = None;
     tree
 }
 
@@ -67,7 +67,7 @@ fn an_entry_that_is_out_of_date_leads_to_the_question() {
 #[test]
 fn a_source_that_kapr_finds_is_not_saved() {
     let mut tree = WorkTree::new(&[("eu/web.yaml", WEB)]).without_tools();
-    tree.options.file = Some("eu".to_owned());
+    tree.options.naming.file = Some("eu".to_owned());
     tree.edit(&["eu/web.yaml"]);
 }
 

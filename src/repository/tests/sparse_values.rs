@@ -14,8 +14,7 @@ fn source(installed: &str, files: &[(&str, &str)]) -> String {
     tree.live.release = Some(json!({"config": json_documents(installed).pop()}));
     tree.live.release_names = ["web", "dex"].map(str::to_owned).into();
 
-    let (repository, workload, desired) = tree.request();
-    let selected = repository.lookup(&workload, &tree.live, &desired, &tree.options).identify();
+    let selected = tree.identify();
     selected.map_or_else(|error| error.to_string(), |selected| format!("source: {}", selected.pipeline.label()))
 }
 

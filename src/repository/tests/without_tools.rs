@@ -44,7 +44,7 @@ fn identical_candidates_need_a_flag_or_an_owner() {
     let files = [("a/web.yaml", WEB), ("b/web.yaml", WEB), ("argo/b.yaml", &application("web-b", "{path: b}"))];
     let mut named = tree(&files[..2]);
     assert!(named.refusal().ends_with("matches several sources: a/web.yaml, b/web.yaml"));
-    named.options.file = Some("b/web.yaml".to_owned());
+    named.options.naming.file = Some("b/web.yaml".to_owned());
     named.edit(&[CONFIG_FILE, "b/web.yaml"]);
     tree(&files).argo("web-b").edit(&["b/web.yaml"]);
 }
@@ -56,7 +56,7 @@ fn the_live_owner_overrides_a_stale_declaration() {
             .argo("web");
     tree.live.owners = json_documents(&application("web", "{path: b}"));
     tree.edit(&["b/web.yaml"]);
-    tree.options.file = Some("a/web.yaml".to_owned());
+    tree.options.naming.file = Some("a/web.yaml".to_owned());
     assert!(tree.refusal().starts_with("a/web.yaml is not a source of deployment/web"));
 }
 
@@ -267,7 +267,7 @@ fn an_entry_without_a_cluster_still_loads() {
 #[test]
 fn a_values_path_for_an_unknown_container_is_refused() {
     let mut tree = tree(&[("values.yaml", RESOURCES)]).values("values.yaml", "resources");
-    tree.options.values_paths.insert("nope".to_owned(), "resources".to_owned());
+    tree.options.naming.values_paths.insert("nope".to_owned(), "resources".to_owned());
     assert_eq!(tree.refusal(), "--values-path: deployment/web has no container \"nope\"; it has app");
 }
 
@@ -349,7 +349,7 @@ fn a_transient_renderer_failure_is_not_reported_as_a_missing_key(#[case] failing
 #[test]
 fn an_environment_that_cannot_be_rendered_is_reported_with_the_reason() {
     let mut tree = tree(&BASE).with(&OVERLAYS);
-    tree.options.file = Some("base/web.yaml".to_owned());
+    tree.options.naming.file = Some("base/web.yaml".to_owned());
     assert_eq!(
         tree.refusal(),
         "editing base/web.yaml would also change an input of dev/kustomization.yaml, which cannot be rendered: \

@@ -1,123 +1,130 @@
 //! The checks of a source that no owner points to against the cluster.
 
+use super::declaration_check::check_declared_release;
+use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
-use super::release::{InstalledValues, drop_files_of_other_releases};
+use super::release::{
+    InstalledValues, drop_files_of_other_releases, formerly_equal_files, has_equalled, installed_values,
+};
 use crate::repository::consumers::stages::is_sibling_stage;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::Pipeline;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::error::PlacementError;
-use crate::repository::files::is_kustomization;
-use crate::repository::identify::Source;
-use crate::repository::json;
+use crate::repository::files::{Snapshot, is_kustomization};
+use crate::repository::identify::{Sought, Source};
 use crate::repository::render::build::{Build, HelmBuild};
+use crate::repository::{Naming, json};
 
-impl Lookup<'_> {
-    /// Adds the doubts about a source that no owner points to, and refuses it if they weigh too much.
-    pub(super) fn confirm(&self, selected: Source) -> Result<Source, PlacementError> {
-        if let Build::Helm(helm @ HelmBuild { helmfile: None, .. }) = &selected.pipeline.root
-            && selected.pipeline.hops.is_empty()
-            && self.options.file.is_none()
-        {
-            self.check_declared_release(helm)?;
+/// Adds the doubts about a source that no owner points to, and refuses it if they weigh too much.
+pub(super) fn confirm(
+    sought: Sought<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+    selected: Source,
+) -> Result<Source, PlacementError> {
+    if let Build::Helm(helm @ HelmBuild { helmfile: None, .. }) = &selected.pipeline.root
+        && selected.pipeline.hops.is_empty()
+        && naming.file.is_none()
+    {
+        check_declared_release(sought.subject, snapshot, naming, helm)?;
+    }
+
+    let mut doubts = Vec::from_iter(values_mismatch(sought.subject, snapshot, naming, &selected.resolved.leaf));
+    if naming.named_file().is_none() {
+        if let Some(rival) = former_rival(sought.subject, snapshot, &selected.resolved.leaf) {
+            let origins = vec![selected.pipeline.label(), rival];
+            return Err(PlacementError::Ambiguous {
+                workload: sought.subject.workload.clone(),
+                origins,
+                files: Vec::new(),
+            });
+        }
+        doubts.extend(without_installed_values(sought.subject, &selected));
+        doubts.extend(possible_base(sought.subject, snapshot, &selected));
+        doubts.extend(label_mismatch(sought.subject, &selected));
+        doubts.extend(found_only_by_name(sought, snapshot, &selected.resolved.leaf));
+    }
+
+    let selected = selected.doubted(doubts);
+    selected.doubts.check(selected.basis, sought.subject.workload, &selected.pipeline.label())?;
+    Ok(selected)
+}
+
+/// Without the installed values, only equal resources suggest that nothing overrides the chart's files.
+fn without_installed_values(subject: Subject<'_>, selected: &Source) -> Option<Doubt> {
+    let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
+    let rendered = selected.rendered.as_ref().filter(|_| is_chart && subject.live.release.is_none())?;
+
+    let [in_git, live] = [rendered, &subject.live.workload].map(|workload| {
+        json::containers(workload).map(|(_, one)| json::resources(&one["resources"])).collect::<Vec<_>>()
+    });
+    Some(if in_git == live { Doubt::InstalledValuesUnreadable } else { Doubt::UnreadableValuesSetResources })
+}
+
+/// Why the build's values file may not be the only one that the release was installed with.
+fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, leaf: &Build) -> Option<Doubt> {
+    let (installed, Build::Helm(helm)) = (installed_values(subject, snapshot)?, leaf) else { return None };
+    let explicit = naming.values_file.as_ref().filter(|_| helm.helmfile.is_none());
+    let file = explicit.or(helm.files.last()).filter(|file| !snapshot.files.is_default_values(file))?;
+    if has_equalled(subject, snapshot, file) {
+        return None;
+    }
+
+    let values = installed.values_of(file);
+    if let Some(other) = installed.other_layer(&values) {
+        return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
+    }
+    let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
+    (!installed.matches(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
+}
+
+/// Another values file that had the installed values when they were deployed. The facts speak against it only because
+/// of a change that may still wait for its deploy.
+fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<String> {
+    let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
+    let chosen = files.last()?;
+
+    let mut rivals = formerly_equal_files(subject, snapshot);
+    rivals.push(chosen);
+    drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
+    rivals.into_iter().find(|file| file != chosen).map(str::to_owned)
+}
+
+/// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.
+fn found_only_by_name(sought: Sought<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<Doubt> {
+    let installed = installed_values(sought.subject, snapshot).filter(InstalledValues::is_empty)?;
+    let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
+    let file = files.last().filter(|file| !installed.is_equal_file(file, sought.desired))?;
+    Some(Doubt::FoundOnlyByName { file: file.clone() })
+}
+
+/// Names a base that may have been applied directly, in which case its overlays are other environments.
+fn possible_base(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: &Source) -> Option<Doubt> {
+    selected.rendered.as_ref().filter(|_| subject.live.workload["spec"].is_object())?;
+    let (inputs, label) = (subject.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
+    let readers = subject.definitions().into_iter().flat_map(|file| subject.catalog.readers(file));
+    let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
+    let live = &subject.live.workload;
+    bases.find_map(|file| {
+        let base = rendered_by(subject, snapshot, &Pipeline::of(Build::of_file(file)))?;
+        let overlay = selected.rendered.clone()?;
+        if is_closer_to_base(live, &base, &overlay) {
+            return Some(Doubt::CloserToBase { base: file.to_owned() });
         }
 
-        let mut doubts = Vec::from_iter(self.values_mismatch(&selected.resolved.leaf));
-        if self.options.named_file().is_none() {
-            if let Some(rival) = self.former_rival(&selected.resolved.leaf) {
-                let origins = vec![selected.pipeline.label(), rival];
-                return Err(PlacementError::Ambiguous {
-                    workload: self.subject.workload.clone(),
-                    origins,
-                    files: Vec::new(),
-                });
-            }
-            doubts.extend(self.without_installed_values(&selected));
-            doubts.extend(self.possible_base(&selected));
-            doubts.extend(self.label_mismatch(&selected));
-            doubts.extend(self.found_only_by_name(&selected.resolved.leaf));
-        }
+        // As where staging builds on production.
+        let is_another_stage = is_sibling_stage(file, &label);
+        let is_ruled_out = json::namespace(&base) != json::namespace(&overlay)
+            || Mismatch::of_workload(&overlay, live).rules_out(&Mismatch::of_workload(&base, live));
+        (is_another_stage && !is_ruled_out).then(|| Doubt::BaseFitsToo { base: file.to_owned() })
+    })
+}
 
-        let selected = selected.doubted(doubts);
-        selected.doubts.check(selected.basis, self.subject.workload, &selected.pipeline.label())?;
-        Ok(selected)
-    }
-
-    /// Without the installed values, only equal resources suggest that nothing overrides the chart's files.
-    fn without_installed_values(&self, selected: &Source) -> Option<Doubt> {
-        let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
-        let rendered = selected.rendered.as_ref().filter(|_| is_chart && self.subject.live.release.is_none())?;
-
-        let [in_git, live] = [rendered, &self.subject.live.workload].map(|workload| {
-            json::containers(workload).map(|(_, one)| json::resources(&one["resources"])).collect::<Vec<_>>()
-        });
-        Some(if in_git == live { Doubt::InstalledValuesUnreadable } else { Doubt::UnreadableValuesSetResources })
-    }
-
-    /// Why the build's values file may not be the only one that the release was installed with.
-    fn values_mismatch(&self, leaf: &Build) -> Option<Doubt> {
-        let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
-        let explicit = self.options.values_file.as_ref().filter(|_| helm.helmfile.is_none());
-        let file = explicit.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
-        if self.has_equalled(file) {
-            return None;
-        }
-
-        let values = installed.values_of(file);
-        if let Some(other) = installed.other_layer(&values) {
-            return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
-        }
-        let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
-        (!installed.matches(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
-    }
-
-    /// Another values file that had the installed values when they were deployed. The facts speak against it only because
-    /// of a change that may still wait for its deploy.
-    fn former_rival(&self, leaf: &Build) -> Option<String> {
-        let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
-        let chosen = files.last()?;
-
-        let mut rivals = self.formerly_equal_files();
-        rivals.push(chosen);
-        drop_files_of_other_releases(&mut rivals, self.subject.release_name(), &self.subject.live.release_names);
-        rivals.into_iter().find(|file| file != chosen).map(str::to_owned)
-    }
-
-    /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.
-    fn found_only_by_name(&self, leaf: &Build) -> Option<Doubt> {
-        let installed = self.installed_values().filter(InstalledValues::is_empty)?;
-        let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
-        let file = files.last().filter(|file| !installed.is_equal_file(file, self.desired))?;
-        Some(Doubt::FoundOnlyByName { file: file.clone() })
-    }
-
-    /// Names a base that may have been applied directly, in which case its overlays are other environments.
-    fn possible_base(&self, selected: &Source) -> Option<Doubt> {
-        selected.rendered.as_ref().filter(|_| self.subject.live.workload["spec"].is_object())?;
-        let (inputs, label) = (self.subject.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
-        let readers = self.subject.definitions().into_iter().flat_map(|file| self.subject.catalog.readers(file));
-        let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
-        let live = &self.subject.live.workload;
-        bases.find_map(|file| {
-            let base = self.rendered_by(&Pipeline::of(Build::of_file(file)))?;
-            let overlay = selected.rendered.clone()?;
-            if is_closer_to_base(live, &base, &overlay) {
-                return Some(Doubt::CloserToBase { base: file.to_owned() });
-            }
-
-            // As where staging builds on production.
-            let is_another_stage = is_sibling_stage(file, &label);
-            let is_ruled_out = json::namespace(&base) != json::namespace(&overlay)
-                || Mismatch::of_workload(&overlay, live).rules_out(&Mismatch::of_workload(&base, live));
-            (is_another_stage && !is_ruled_out).then(|| Doubt::BaseFitsToo { base: file.to_owned() })
-        })
-    }
-
-    /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
-    fn label_mismatch(&self, selected: &Source) -> Option<Doubt> {
-        let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
-        let [rendered, live] = [selected.rendered.as_ref()?, &self.subject.live.workload]
-            .map(|workload| &json::template(workload)["metadata"]["labels"]);
-        (live.is_object() && contradictions(rendered, live) > 0).then_some(Doubt::PodLabelsDiffer { origin })
-    }
+/// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
+fn label_mismatch(subject: Subject<'_>, selected: &Source) -> Option<Doubt> {
+    let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
+    let [rendered, live] = [selected.rendered.as_ref()?, &subject.live.workload]
+        .map(|workload| &json::template(workload)["metadata"]["labels"]);
+    (live.is_object() && contradictions(rendered, live) > 0).then_some(Doubt::PodLabelsDiffer { origin })
 }

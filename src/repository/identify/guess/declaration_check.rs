@@ -9,12 +9,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
+use super::deployed::lasting_mismatch;
 use super::facts::{Mismatch, facts};
+use super::release::installed_values;
 use crate::core::model::workload::WorkloadRef;
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::Naming;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::error::{PlacementError, list};
-use crate::repository::files::folder;
+use crate::repository::files::{Snapshot, folder};
 use crate::repository::memo::Memo;
 use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::render::helm::user_values;
@@ -71,114 +74,117 @@ struct Rival {
     description: String,
 }
 
-impl Lookup<'_> {
-    /// Returns why an edit is not verified.
-    pub(super) fn check_declared_release(&self, helm: &HelmBuild) -> Result<Option<Doubt>, PlacementError> {
-        let is_checkout = self.snapshot.edits.is_empty();
-        let declaration =
-            format!("{:?} {:?} {:?} {is_checkout}", self.subject.live.release_key(), helm.namespace, helm.files);
-        self.subject.catalog.findings.check(declaration, self.subject.workload, || self.examine(helm))
+/// Returns why an edit is not verified.
+pub(super) fn check_declared_release(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+    helm: &HelmBuild,
+) -> Result<Option<Doubt>, PlacementError> {
+    let is_checkout = snapshot.edits.is_empty();
+    let declaration = format!("{:?} {:?} {:?} {is_checkout}", subject.live.release_key(), helm.namespace, helm.files);
+    subject.catalog.findings.check(declaration, subject.workload, || examine(subject, snapshot, naming, helm))
+}
+
+fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: &HelmBuild) -> Finding {
+    let own = lasting_mismatch(subject, snapshot, &helm.files, |then| mismatch_of(subject, then, helm));
+    let Some(own) = own.filter(|own| !own.fields().is_empty()) else { return Finding::Neutral };
+    let of_last_file = contradicted_by_last_file(snapshot, helm, &own);
+    // One `--values-file` may be one of several layers, so only what it sets itself can speak against it.
+    let is_whole = naming.declares(helm) || helm.files.is_empty() && !naming.names_source();
+    if !is_whole && of_last_file.is_empty() {
+        return Finding::Neutral;
     }
 
-    fn examine(&self, helm: &HelmBuild) -> Finding {
-        let own = self.lasting_mismatch(&helm.files, |then| then.mismatch_of(helm));
-        let Some(own) = own.filter(|own| !own.fields().is_empty()) else { return Finding::Neutral };
-        let of_last_file = self.contradicted_by_last_file(helm, &own);
-        // One `--values-file` may be one of several layers, so only what it sets itself can speak against it.
-        let is_whole = self.declares(helm) || helm.files.is_empty() && !self.options.names_source();
-        if !is_whole && of_last_file.is_empty() {
-            return Finding::Neutral;
+    for Rival { files, description } in rivals(subject, snapshot, helm, &own, is_whole) {
+        let Some(other) = mismatch_of(subject, snapshot, &HelmBuild { files, ..helm.clone() }) else { continue };
+        let adds_nothing_wrong = other.source.keys().all(|field| own.source.contains_key(field));
+        let concerns_file = is_whole || of_last_file.iter().any(|field| !other.live.contains_key(field));
+        if other.refutes(&own) && (adds_nothing_wrong || other.corrects(&own)) && concerns_file {
+            let origin = Build::Helm(helm.clone()).label();
+            return Finding::Contradicted(contradiction(subject, origin, &own, &other, description));
         }
-
-        for Rival { files, description } in self.rivals(helm, &own, is_whole) {
-            let Some(other) = self.mismatch_of(&HelmBuild { files, ..helm.clone() }) else { continue };
-            let adds_nothing_wrong = other.source.keys().all(|field| own.source.contains_key(field));
-            let concerns_file = is_whole || of_last_file.iter().any(|field| !other.live.contains_key(field));
-            if other.refutes(&own) && (adds_nothing_wrong || other.corrects(&own)) && concerns_file {
-                let origin = Build::Helm(helm.clone()).label();
-                return Finding::Contradicted(self.contradiction(origin, &own, &other, description));
-            }
-        }
-
-        if of_last_file.is_empty() {
-            return Finding::Neutral;
-        }
-        Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
     }
 
-    /// Names only fields, because their values may be secret.
-    pub(super) fn contradiction(
-        &self,
-        origin: String,
-        own: &Mismatch,
-        other: &Mismatch,
-        rival: String,
-    ) -> PlacementError {
-        let fields = field_list(&own.fields() - &other.fields());
-        PlacementError::OtherEnvironment { workload: self.subject.workload.to_string(), origin, fields, rival }
+    if of_last_file.is_empty() {
+        return Finding::Neutral;
     }
+    Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
+}
 
-    /// Compares a build with the installed values, or else its render with the workload. `None` if neither is possible.
-    pub(super) fn mismatch_of(&self, helm: &HelmBuild) -> Option<Mismatch> {
-        if let Some(installed) = self.installed_values() {
-            return Some(Mismatch::between(&user_values(self.snapshot, helm), installed.config));
-        }
-        self.subject.live.workload.get("spec")?;
-        let output = self.subject.catalog.renderer.render(self.snapshot, &Build::Helm(helm.clone()), None);
-        Some(Mismatch::of_workload(
-            &output.objects[self.subject.workload_index(&output.objects)?],
-            &self.subject.live.workload,
-        ))
+/// Names only fields, because their values may be secret.
+pub(super) fn contradiction(
+    subject: Subject<'_>,
+    origin: String,
+    own: &Mismatch,
+    other: &Mismatch,
+    rival: String,
+) -> PlacementError {
+    let fields = field_list(&own.fields() - &other.fields());
+    PlacementError::OtherEnvironment { workload: subject.workload.to_string(), origin, fields, rival }
+}
+
+/// Compares a build with the installed values, or else its render with the workload. `None` if neither is possible.
+pub(super) fn mismatch_of(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild) -> Option<Mismatch> {
+    if let Some(installed) = installed_values(subject, snapshot) {
+        return Some(Mismatch::between(&user_values(snapshot, helm), installed.config));
     }
+    subject.live.workload.get("spec")?;
+    let output = subject.catalog.renderer.render(snapshot, &Build::Helm(helm.clone()), None);
+    Some(Mismatch::of_workload(&output.objects[subject.workload_index(&output.objects)?], &subject.live.workload))
+}
 
-    /// The fields that have a value of the last tracked file in git, and another one in the cluster.
-    fn contradicted_by_last_file(&self, helm: &HelmBuild, own: &Mismatch) -> Vec<String> {
-        let last = helm.files.iter().rfind(|file| self.snapshot.has(file));
-        let values = last.map(|file| self.facts_of(file)).unwrap_or_default();
-        let of_file = own.contradicted().filter(|field| {
-            values.values().any(|value| has_value(&own.source[*field], value) && !has_value(&own.live[*field], value))
-        });
-        of_file.cloned().collect()
+/// The fields that have a value of the last tracked file in git, and another one in the cluster.
+fn contradicted_by_last_file(snapshot: Snapshot<'_>, helm: &HelmBuild, own: &Mismatch) -> Vec<String> {
+    let last = helm.files.iter().rfind(|file| snapshot.has(file));
+    let values = last.map(|file| facts_of(snapshot, file)).unwrap_or_default();
+    let of_file = own.contradicted().filter(|field| {
+        values.values().any(|value| has_value(&own.source[*field], value) && !has_value(&own.live[*field], value))
+    });
+    of_file.cloned().collect()
+}
+
+fn facts_of(snapshot: Snapshot<'_>, file: &str) -> BTreeMap<String, String> {
+    snapshot.cached_documents(file).iter().flat_map(facts).collect()
+}
+
+fn rivals(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    helm: &HelmBuild,
+    own: &Mismatch,
+    is_whole: bool,
+) -> Vec<Rival> {
+    let below = if is_whole { &helm.files[..] } else { &[] };
+    let mut rivals = Vec::new();
+    for file in rival_files(subject, snapshot, helm, own) {
+        rivals.push(Rival { files: [below, &[file.to_owned()]].concat(), description: format!("with {file}") });
     }
-
-    fn facts_of(&self, file: &str) -> BTreeMap<String, String> {
-        self.snapshot.cached_documents(file).iter().flat_map(facts).collect()
+    for file in below.iter().rev().filter(|file| snapshot.has(file) && !own.source.is_empty()) {
+        let files = below.iter().filter(|other| *other != file).cloned().collect();
+        rivals.push(Rival { files, description: format!("without {file}") });
     }
+    rivals
+}
 
-    fn rivals(&self, helm: &HelmBuild, own: &Mismatch, is_whole: bool) -> Vec<Rival> {
-        let below = if is_whole { &helm.files[..] } else { &[] };
-        let mut rivals = Vec::new();
-        for file in self.rival_files(helm, own) {
-            rivals.push(Rival { files: [below, &[file.to_owned()]].concat(), description: format!("with {file}") });
-        }
-        for file in below.iter().rev().filter(|file| self.snapshot.has(file) && !own.source.is_empty()) {
-            let files = below.iter().filter(|other| *other != file).cloned().collect();
-            rivals.push(Rival { files, description: format!("without {file}") });
-        }
-        rivals
-    }
+/// The values files near the declared ones. Those that have most of the missing live values come first.
+fn rival_files<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, helm: &HelmBuild, own: &Mismatch) -> Vec<&'a str> {
+    let files = snapshot.files;
+    let label = Build::Helm(helm.clone()).label();
+    let near = helm.files.iter().chain([&label]).flat_map(|file| files.under(folder(folder(folder(file)))));
+    let mut near = near.collect::<BTreeSet<_>>();
+    near.retain(|file| !helm.files.iter().any(|declared| declared == file) && subject.catalog.may_be_values(file));
+    near.retain(|file| !files.is_default_values(file) && !file.ends_with("Chart.yaml"));
 
-    /// The values files near the declared ones. Those that have most of the missing live values come first.
-    fn rival_files(&self, helm: &HelmBuild, own: &Mismatch) -> Vec<&str> {
-        let files = self.snapshot.files;
-        let label = Build::Helm(helm.clone()).label();
-        let near = helm.files.iter().chain([&label]).flat_map(|file| files.under(folder(folder(folder(file)))));
-        let mut near = near.collect::<BTreeSet<_>>();
-        near.retain(|file| {
-            !helm.files.iter().any(|declared| declared == file) && self.subject.catalog.may_be_values(file)
-        });
-        near.retain(|file| !files.is_default_values(file) && !file.ends_with("Chart.yaml"));
-
-        let mut near = Vec::from_iter(near);
-        near.sort_by_cached_key(|file| {
-            let values = self.facts_of(file);
-            let supplied = own.live.values().filter(|live| values.values().any(|value| has_value(live, value)));
-            let common_names = file.split('/').filter(|name| label.split('/').any(|declared| declared == *name));
-            Reverse([supplied.count(), common_names.count()])
-        });
-        near.truncate(MAX_RIVAL_FILES);
-        near
-    }
+    let mut near = Vec::from_iter(near);
+    near.sort_by_cached_key(|file| {
+        let values = facts_of(snapshot, file);
+        let supplied = own.live.values().filter(|live| values.values().any(|value| has_value(live, value)));
+        let common_names = file.split('/').filter(|name| label.split('/').any(|declared| declared == *name));
+        Reverse([supplied.count(), common_names.count()])
+    });
+    near.truncate(MAX_RIVAL_FILES);
+    near
 }
 
 /// Whether a rendered text is a Helm value, or was made from it.

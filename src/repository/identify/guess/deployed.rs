@@ -4,57 +4,55 @@ use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
 use crate::repository::discovery::history::DeployHistory;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::json;
 
-impl Lookup<'_> {
-    /// The fields that differ from the cluster in every such revision of the files. Any other may wait for a deploy.
-    pub(in crate::repository::identify) fn lasting_mismatch(
-        &self,
-        files: &[String],
-        mismatch_in: impl Fn(&Lookup<'_>) -> Option<Mismatch>,
-    ) -> Option<Mismatch> {
-        let mut mismatch = mismatch_in(self)?;
-        if mismatch.fields().is_empty() {
-            return Some(mismatch);
+/// The fields that differ from the cluster in every such revision of the files. Any other may wait for a deploy.
+pub(crate) fn lasting_mismatch(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    files: &[String],
+    mismatch_in: impl Fn(Snapshot<'_>) -> Option<Mismatch>,
+) -> Option<Mismatch> {
+    let mut mismatch = mismatch_in(snapshot)?;
+    if mismatch.fields().is_empty() {
+        return Some(mismatch);
+    }
+
+    for edits in &DeployHistory::of(subject).since_deploy(files) {
+        let revision = Snapshot { edits, ..snapshot };
+        if has_other_facts(snapshot, revision, files)
+            && let Some(other) = mismatch_in(revision)
+        {
+            mismatch.keep_fields_of(&other);
         }
-
-        for edits in &DeployHistory::of(self.subject).since_deploy(files) {
-            let snapshot = Snapshot { edits, ..self.snapshot };
-            if self.has_other_facts(snapshot, files)
-                && let Some(other) = mismatch_in(&Lookup { snapshot, forecast: None, ..*self })
-            {
-                mismatch.keep_fields_of(&other);
-            }
-        }
-        Some(mismatch)
     }
+    Some(mismatch)
+}
 
-    /// Most commits only release an image, and need no render.
-    fn has_other_facts(&self, revision: Snapshot<'_>, files: &[String]) -> bool {
-        let mut edited =
-            files.iter().filter(|file| [revision, self.snapshot].iter().any(|one| one.edits.contains_key(*file)));
-        edited.any(|file| {
-            let [one, other] = [revision, self.snapshot].map(|snapshot| Value::from(snapshot.documents(file)));
-            json::differences(&one, &other).iter().any(|path| !is_volatile(path))
-        })
-    }
+/// Most commits only release an image, and need no render.
+fn has_other_facts(snapshot: Snapshot<'_>, revision: Snapshot<'_>, files: &[String]) -> bool {
+    let mut edited = files.iter().filter(|file| [revision, snapshot].iter().any(|one| one.edits.contains_key(*file)));
+    edited.any(|file| {
+        let [one, other] = [revision, snapshot].map(|snapshot| Value::from(snapshot.documents(file)));
+        json::differences(&one, &other).iter().any(|path| !is_volatile(path))
+    })
+}
 
-    pub(in crate::repository::identify) fn files_of(&self, resolved: &ResolvedPipeline) -> Vec<String> {
-        resolved.builds().flat_map(|build| self.subject.catalog.inputs(build).ordered.clone()).collect()
-    }
+pub(crate) fn files_of(subject: Subject<'_>, resolved: &ResolvedPipeline) -> Vec<String> {
+    resolved.builds().flat_map(|build| subject.catalog.inputs(build).ordered.clone()).collect()
+}
 
-    /// `None` if the pipeline does not render the workload.
-    pub(in crate::repository::identify) fn workload_mismatch(&self, pipeline: &Pipeline) -> Option<Mismatch> {
-        Some(Mismatch::of_workload(&self.rendered_by(pipeline)?, &self.subject.live.workload))
-    }
+/// `None` if the pipeline does not render the workload.
+pub(crate) fn workload_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, pipeline: &Pipeline) -> Option<Mismatch> {
+    Some(Mismatch::of_workload(&rendered_by(subject, snapshot, pipeline)?, &subject.live.workload))
+}
 
-    pub(in crate::repository::identify) fn rendered_by(&self, pipeline: &Pipeline) -> Option<Value> {
-        let resolved = pipeline.resolve(self.subject.catalog, self.snapshot).ok()?;
-        let leaf = narrow(self.subject.catalog, &resolved.leaf, &self.subject.definitions());
-        let output = self.subject.catalog.renderer.render(self.snapshot, &leaf, self.subject.live.release.as_ref());
-        Some(output.objects[self.subject.workload_index(&output.objects)?].clone())
-    }
+pub(crate) fn rendered_by(subject: Subject<'_>, snapshot: Snapshot<'_>, pipeline: &Pipeline) -> Option<Value> {
+    let resolved = pipeline.resolve(subject.catalog, snapshot).ok()?;
+    let leaf = narrow(subject.catalog, &resolved.leaf, &subject.definitions());
+    let output = subject.render(snapshot, &leaf);
+    Some(output.objects[subject.workload_index(&output.objects)?].clone())
 }

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use super::candidates::select_among;
+use super::declaration_check::{Finding, contradiction, mismatch_of};
+use super::deployed::lasting_mismatch;
+use super::release::{installed_values, prefer_equal};
+use crate::repository::Naming;
 use crate::repository::discovery::helmfile::Release;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
+use crate::repository::identify::{Basis, Sought, Source};
 
-use super::declaration_check::Finding;
 use super::facts::{Mismatch, Remaining, rule_out};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::{PlacementError, list};
 
-use crate::repository::identify::{Basis, Source};
 use crate::repository::prefer::prefer;
 use crate::repository::render::build::Build;
 
@@ -26,181 +31,187 @@ struct Candidate<'a> {
     is_consistent: bool,
 }
 
-impl<'a> Lookup<'a> {
-    /// For a source that was found without the helmfile, because no environment has the installed values. A release
-    /// that reads the same values may be this one with newer values, or another one.
-    pub(in crate::repository::identify) fn with_helmfile_doubt(&self, mut selected: Source) -> Source {
-        let Build::Helm(helm) = &selected.resolved.leaf else { return selected };
-        let shares_values =
-            |release: &&Release| helm.files.last().map_or(release.chart == helm.chart, |file| release.reads(file));
-        if let Some(release) = self.subject.helmfile_releases().into_iter().find(shares_values) {
-            selected.doubts.add(Doubt::OtherHelmfileEnvironment { release: release.label() });
+/// For a source that was found without the helmfile, because no environment has the installed values. A release
+/// that reads the same values may be this one with newer values, or another one.
+pub(crate) fn with_helmfile_doubt(subject: Subject<'_>, mut selected: Source) -> Source {
+    let Build::Helm(helm) = &selected.resolved.leaf else { return selected };
+    let shares_values =
+        |release: &&Release| helm.files.last().map_or(release.chart == helm.chart, |file| release.reads(file));
+    if let Some(release) = subject.helmfile_releases().into_iter().find(shares_values) {
+        selected.doubts.add(Doubt::OtherHelmfileEnvironment { release: release.label() });
+    }
+    selected
+}
+
+/// `None` if no helmfile has the workload's release, or none of those releases reads the named file.
+pub(crate) fn select_in_helmfiles(
+    sought: Sought<'_>,
+    snapshot: Snapshot<'_>,
+    naming: &Naming,
+) -> Option<Result<Source, PlacementError>> {
+    let all = helmfile_candidates(sought.subject, snapshot, naming);
+    let mut candidates = all.clone();
+    if let Some(environment) = naming.declared_environment().filter(|_| !all.is_empty()) {
+        candidates.retain(|candidate| candidate.release.environment.name == environment);
+        if let Err(error) = check_environment(sought.subject, snapshot, environment, &candidates, all.clone()) {
+            return Some(Err(error));
         }
-        selected
     }
+    candidates.retain(|candidate| reads_named_file(sought.subject, snapshot, naming, candidate.release));
+    drop_unused(&mut candidates);
+    (!candidates.is_empty()).then(|| select_environment(sought, snapshot, naming, candidates, all))
+}
 
-    /// `None` if no helmfile has the workload's release, or none of those releases reads the named file.
-    pub(in crate::repository::identify) fn select_in_helmfiles(&self) -> Option<Result<Source, PlacementError>> {
-        let all = self.helmfile_candidates();
-        let mut candidates = all.clone();
-        if let Some(environment) = self.options.declared_environment().filter(|_| !all.is_empty()) {
-            candidates.retain(|candidate| candidate.release.environment.name == environment);
-            if let Err(error) = self.check_environment(environment, &candidates, all.clone()) {
-                return Some(Err(error));
-            }
-        }
-        candidates.retain(|candidate| self.reads_named_file(candidate.release));
-        drop_unused(&mut candidates);
-        (!candidates.is_empty()).then(|| self.select_environment(candidates, all))
-    }
-
-    /// Refuses a declared environment that the facts rule out in favor of another.
-    fn check_environment(
-        &self,
-        environment: &str,
-        declared: &[Candidate<'a>],
-        mut all: Vec<Candidate<'a>>,
-    ) -> Result<(), PlacementError> {
-        drop_unused(&mut all);
-        let Some(first) = declared.first() else {
-            let release = self.subject.release_name().to_owned();
-            return Err(PlacementError::UnknownEnvironment {
-                release,
-                environment: environment.to_owned(),
-                present: names(&all),
-            });
-        };
-
-        all.retain(|other| other.release.environment.name != environment);
-        let origin = format!("environment {environment}");
-        let declaration = format!("{origin} {}", self.snapshot.edits.is_empty());
-        let mut rivals = all.clone();
-        rivals.retain(|other| other.is_known && declared.iter().all(|one| other.mismatch.refutes(&one.mismatch)));
-        keep_possible(&mut rivals);
-        let finding = match rivals.first() {
-            Some(rival) => {
-                let description = format!("in environment {}", names(&rivals).join(" or "));
-                Finding::Contradicted(self.contradiction(origin, &first.mismatch, &rival.mismatch, description))
-            }
-            None if !all.is_empty() && rival_of(&all, declared).is_some() => Finding::Confirmed,
-            None => Finding::Neutral,
-        };
-        self.subject.catalog.findings.check(declaration, self.subject.workload, || finding).map(drop)
-    }
-
-    /// The environments of the workload's release that no fact contradicts.
-    pub(in crate::repository::identify) fn possible_environments(&self) -> Vec<String> {
-        let mut candidates = self.helmfile_candidates();
-        drop_unused(&mut candidates);
-        let remaining = keep_possible(&mut candidates);
-        candidates
-            .retain(|one| remaining == Remaining::Possible && (one.is_consistent || one.mismatch.source.is_empty()));
-        names(&candidates)
-    }
-
-    fn reads_named_file(&self, release: &Release) -> bool {
-        let Some(path) = self.options.named_file() else { return true };
-        let inputs = self.subject.catalog.inputs(&self.pipeline(release).root);
-        inputs.files.iter().any(|file| file == path || file.starts_with(&format!("{path}/")))
-    }
-
-    /// `candidates`: those of `all` that the user's flags allow.
-    fn select_environment(
-        &self,
-        mut candidates: Vec<Candidate<'a>>,
-        mut all: Vec<Candidate<'a>>,
-    ) -> Result<Source, PlacementError> {
-        drop_unused(&mut all);
-        if self.subject.live.release.is_none() {
-            return self.select_among(candidates.iter().map(|candidate| self.pipeline(candidate.release)).collect());
-        }
-
-        let workload = self.subject.workload.clone();
-        let remaining = keep_possible(&mut candidates);
-        self.prefer_equal(
-            &mut candidates,
-            |one| Vec::from_iter(one.release.inputs()),
-            |one, snapshot| one.release.values(snapshot).merged,
-        );
-        if let Some((file, rival)) = self.options.named_file().zip(rival_of(&candidates, &all)) {
-            return Err(PlacementError::NotRead { workload, file: file.to_owned(), origin: rival.release.label() });
-        }
-
-        let first = candidates[0].release;
-        let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
-        let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
-        doubts.check(Basis::of(self.options, false), self.subject.workload, &first.label())?;
-
-        let mut twins = candidates.iter().map(|candidate| self.pipeline(candidate.release)).collect::<Vec<_>>();
-        if twins.len() > 1 && !self.options.allow_shared {
-            let origins = twins.iter().map(Pipeline::label).collect();
-            let possible = candidates.iter().filter(|_| remaining == Remaining::Possible);
-            let files = possible.filter_map(|candidate| self.distinguishing_file(candidate.release)).collect();
-            return Err(PlacementError::Ambiguous { workload, origins, files });
-        }
-        let selected = self.select_among(vec![twins.remove(0)])?;
-        Ok(Source { doubts, twins, ..selected })
-    }
-
-    /// A file that `release` reads, and that the same release does not read in any other environment.
-    pub(in crate::repository::identify) fn distinguishing_file(&self, release: &Release) -> Option<String> {
-        let releases = self.subject.helmfile_releases();
-        let is_own = |file: &String| {
-            let mut others = releases.iter().filter(|other| !other.may_be_unused && !std::ptr::eq(**other, release));
-            !others.any(|other| other.reads(file))
-        };
-        release.values_files().rev().map(str::to_owned).chain(release.inputs()).find(is_own)
-    }
-
-    fn pipeline(&self, release: &Release) -> Pipeline {
-        Pipeline::of(Build::Helm(release.build(
-            self.snapshot,
-            self.subject.release_name(),
-            &self.subject.workload.namespace,
-        )))
-    }
-
-    fn helmfile_candidates(&self) -> Vec<Candidate<'a>> {
-        let mut all =
-            self.subject.helmfile_releases().into_iter().map(|release| self.compare(release)).collect::<Vec<_>>();
-
-        // A value from outside git may replace a placeholder that all environments have.
-        let used =
-            all.iter().filter(|one| !one.release.may_be_unused).map(|one| one.mismatch.clone()).collect::<Vec<_>>();
-        for candidate in all.iter_mut().filter(|one| one.release.has_outside_values() && used.len() > 1) {
-            let Mismatch { live, source } = &candidate.mismatch;
-            candidate.is_consistent |= source.iter().all(|(field, value)| {
-                live.contains_key(field) && used.iter().all(|other| other.source.get(field) == Some(value))
-            });
-        }
-        all
-    }
-
-    fn compare(&self, release: &'a Release) -> Candidate<'a> {
-        let files = Vec::from_iter(release.inputs());
-        let Some(installed) = self.installed_values() else {
-            let mismatch = self.lasting_mismatch(&files, |then| {
-                then.mismatch_of(&release.build(
-                    then.snapshot,
-                    self.subject.release_name(),
-                    &self.subject.workload.namespace,
-                ))
-            });
-            let is_known = mismatch.is_some();
-            return Candidate { release, is_consistent: true, is_known, mismatch: mismatch.unwrap_or_default() };
-        };
-
-        let mismatch = self.lasting_mismatch(&files, |then| {
-            Some(Mismatch::between(&release.values(then.snapshot).merged, installed.config))
+/// Refuses a declared environment that the facts rule out in favor of another.
+fn check_environment<'a>(
+    subject: Subject<'a>,
+    snapshot: Snapshot<'a>,
+    environment: &str,
+    declared: &[Candidate<'a>],
+    mut all: Vec<Candidate<'a>>,
+) -> Result<(), PlacementError> {
+    drop_unused(&mut all);
+    let Some(first) = declared.first() else {
+        let release = subject.release_name().to_owned();
+        return Err(PlacementError::UnknownEnvironment {
+            release,
+            environment: environment.to_owned(),
+            present: names(&all),
         });
-        let mismatch = mismatch.unwrap_or_default();
+    };
 
-        let is_declared = self.options.declared_environment() == Some(&release.environment.name);
-        let may_lack_values =
-            is_declared || release.has_outside_values() || release.values(self.snapshot).unknown_reason.is_some();
-        let is_consistent = mismatch.source.is_empty() && (mismatch.live.is_empty() || may_lack_values);
-        Candidate { release, is_consistent, is_known: true, mismatch }
+    all.retain(|other| other.release.environment.name != environment);
+    let origin = format!("environment {environment}");
+    let declaration = format!("{origin} {}", snapshot.edits.is_empty());
+    let mut rivals = all.clone();
+    rivals.retain(|other| other.is_known && declared.iter().all(|one| other.mismatch.refutes(&one.mismatch)));
+    keep_possible(&mut rivals);
+    let finding = match rivals.first() {
+        Some(rival) => {
+            let description = format!("in environment {}", names(&rivals).join(" or "));
+            Finding::Contradicted(contradiction(subject, origin, &first.mismatch, &rival.mismatch, description))
+        }
+        None if !all.is_empty() && rival_of(&all, declared).is_some() => Finding::Confirmed,
+        None => Finding::Neutral,
+    };
+    subject.catalog.findings.check(declaration, subject.workload, || finding).map(drop)
+}
+
+/// The environments of the workload's release that no fact contradicts.
+pub(crate) fn possible_environments(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<String> {
+    let mut candidates = helmfile_candidates(subject, snapshot, naming);
+    drop_unused(&mut candidates);
+    let remaining = keep_possible(&mut candidates);
+    candidates.retain(|one| remaining == Remaining::Possible && (one.is_consistent || one.mismatch.source.is_empty()));
+    names(&candidates)
+}
+
+fn reads_named_file(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, release: &Release) -> bool {
+    let Some(path) = naming.named_file() else { return true };
+    let inputs = subject.catalog.inputs(&pipeline(subject, snapshot, release).root);
+    inputs.files.iter().any(|file| file == path || file.starts_with(&format!("{path}/")))
+}
+
+/// `candidates`: those of `all` that the user's flags allow.
+fn select_environment<'a>(
+    sought: Sought<'a>,
+    snapshot: Snapshot<'a>,
+    naming: &Naming,
+    mut candidates: Vec<Candidate<'a>>,
+    mut all: Vec<Candidate<'a>>,
+) -> Result<Source, PlacementError> {
+    drop_unused(&mut all);
+    if sought.subject.live.release.is_none() {
+        return select_among(
+            sought,
+            snapshot,
+            naming,
+            candidates.iter().map(|candidate| pipeline(sought.subject, snapshot, candidate.release)).collect(),
+        );
     }
+
+    let workload = sought.subject.workload.clone();
+    let remaining = keep_possible(&mut candidates);
+    prefer_equal(
+        sought,
+        snapshot,
+        &mut candidates,
+        |one| Vec::from_iter(one.release.inputs()),
+        |one, snapshot| one.release.values(snapshot).merged,
+    );
+    if let Some((file, rival)) = naming.named_file().zip(rival_of(&candidates, &all)) {
+        return Err(PlacementError::NotRead { workload, file: file.to_owned(), origin: rival.release.label() });
+    }
+
+    let first = candidates[0].release;
+    let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
+    let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
+    doubts.check(Basis::of(naming, false), sought.subject.workload, &first.label())?;
+
+    let mut twins =
+        candidates.iter().map(|candidate| pipeline(sought.subject, snapshot, candidate.release)).collect::<Vec<_>>();
+    if twins.len() > 1 && !sought.accepts_twins {
+        let origins = twins.iter().map(Pipeline::label).collect();
+        let possible = candidates.iter().filter(|_| remaining == Remaining::Possible);
+        let files = possible.filter_map(|candidate| distinguishing_file(sought.subject, candidate.release)).collect();
+        return Err(PlacementError::Ambiguous { workload, origins, files });
+    }
+    let selected = select_among(sought, snapshot, naming, vec![twins.remove(0)])?;
+    Ok(Source { doubts, twins, ..selected })
+}
+
+/// A file that `release` reads, and that the same release does not read in any other environment.
+pub(crate) fn distinguishing_file(subject: Subject<'_>, release: &Release) -> Option<String> {
+    let releases = subject.helmfile_releases();
+    let is_own = |file: &String| {
+        let mut others = releases.iter().filter(|other| !other.may_be_unused && !std::ptr::eq(**other, release));
+        !others.any(|other| other.reads(file))
+    };
+    release.values_files().rev().map(str::to_owned).chain(release.inputs()).find(is_own)
+}
+
+fn pipeline(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &Release) -> Pipeline {
+    Pipeline::of(Build::Helm(release.build(snapshot, subject.release_name(), &subject.workload.namespace)))
+}
+
+fn helmfile_candidates<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming) -> Vec<Candidate<'a>> {
+    let mut all = subject
+        .helmfile_releases()
+        .into_iter()
+        .map(|release| compare(subject, snapshot, naming, release))
+        .collect::<Vec<_>>();
+
+    // A value from outside git may replace a placeholder that all environments have.
+    let used = all.iter().filter(|one| !one.release.may_be_unused).map(|one| one.mismatch.clone()).collect::<Vec<_>>();
+    for candidate in all.iter_mut().filter(|one| one.release.has_outside_values() && used.len() > 1) {
+        let Mismatch { live, source } = &candidate.mismatch;
+        candidate.is_consistent |= source.iter().all(|(field, value)| {
+            live.contains_key(field) && used.iter().all(|other| other.source.get(field) == Some(value))
+        });
+    }
+    all
+}
+
+fn compare<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming, release: &'a Release) -> Candidate<'a> {
+    let files = Vec::from_iter(release.inputs());
+    let Some(installed) = installed_values(subject, snapshot) else {
+        let mismatch = lasting_mismatch(subject, snapshot, &files, |then| {
+            mismatch_of(subject, then, &release.build(then, subject.release_name(), &subject.workload.namespace))
+        });
+        let is_known = mismatch.is_some();
+        return Candidate { release, is_consistent: true, is_known, mismatch: mismatch.unwrap_or_default() };
+    };
+
+    let mismatch = lasting_mismatch(subject, snapshot, &files, |then| {
+        Some(Mismatch::between(&release.values(then).merged, installed.config))
+    });
+    let mismatch = mismatch.unwrap_or_default();
+
+    let is_declared = naming.declared_environment() == Some(&release.environment.name);
+    let may_lack_values =
+        is_declared || release.has_outside_values() || release.values(snapshot).unknown_reason.is_some();
+    let is_consistent = mismatch.source.is_empty() && (mismatch.live.is_empty() || may_lack_values);
+    Candidate { release, is_consistent, is_known: true, mismatch }
 }
 
 /// An environment that may be unused is this one only if no other fits.

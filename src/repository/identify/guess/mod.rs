@@ -3,12 +3,12 @@
 //! The table of layouts in docs/reference/commit.md is closed. Any other layout gets a declaration or a refusal, and no
 //! further rule here.
 
-mod candidates;
+pub(super) mod candidates;
 mod confirm;
 pub(super) mod declaration_check;
-mod deployed;
+pub(super) mod deployed;
 pub(super) mod facts;
-mod helmfile;
+pub(super) mod helmfile;
 pub(super) mod release;
-mod search;
-mod unowned;
+pub(super) mod search;
+pub(super) mod unowned;

@@ -20,8 +20,9 @@ use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, is_well_formed, json_documents};
 use crate::repository::discovery::history::DeployHistory;
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, Snapshot, base_name, is_gotmpl, is_manifest};
+use crate::repository::identify::Sought;
 use crate::repository::json::{self, JsonPath, differences, last_key, leaves, merge_maps};
 use crate::repository::prefer::prefer;
 
@@ -173,69 +174,63 @@ impl<'a> InstalledValues<'a> {
     }
 }
 
-impl<'a> Lookup<'a> {
-    pub(in crate::repository::identify) fn installed_values(&self) -> Option<InstalledValues<'a>> {
-        let release = self.subject.live.release.as_ref()?;
-        Some(InstalledValues {
-            snapshot: self.snapshot,
-            config: &release["config"],
-            earlier: json::items(&release["earlier"]),
-        })
+pub(crate) fn installed_values<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Option<InstalledValues<'a>> {
+    let release = subject.live.release.as_ref()?;
+    Some(InstalledValues { snapshot: snapshot, config: &release["config"], earlier: json::items(&release["earlier"]) })
+}
+
+/// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
+pub(super) fn has_equalled(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &String) -> bool {
+    let revisions = DeployHistory::of(subject).deployable(std::slice::from_ref(file));
+    revisions.iter().chain([snapshot.edits]).any(|revision| is_equal_in(subject, revision, file))
+}
+
+/// The values files that had exactly the installed values when the release was deployed, or later, and have changed
+/// since.
+pub(crate) fn formerly_equal_files<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Vec<&'a str> {
+    let files = &subject.catalog.files;
+    if installed_values(subject, snapshot).is_none_or(|installed| installed.is_empty()) {
+        return Vec::new();
     }
 
-    /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
-    pub(super) fn has_equalled(&self, file: &String) -> bool {
-        let revisions = DeployHistory::of(self.subject).deployable(std::slice::from_ref(file));
-        revisions.iter().chain([self.snapshot.edits]).any(|revision| self.is_equal_in(revision, file))
-    }
+    let mut changed = DeployHistory::of(subject).branch.changed_since(subject.live.deployed_at());
+    changed.retain(|file| subject.catalog.may_be_values(file) && !files.is_default_values(file));
+    changed.retain(|file| {
+        let revisions = DeployHistory::of(subject).since_deploy(std::slice::from_ref(file));
+        revisions.iter().any(|revision| is_equal_in(subject, revision, file))
+    });
+    files.texts().map(|(file, _)| file).filter(|file| changed.contains(*file)).collect()
+}
 
-    /// The values files that had exactly the installed values when the release was deployed, or later, and have changed
-    /// since.
-    pub(in crate::repository::identify) fn formerly_equal_files(&self) -> Vec<&'a str> {
-        let files = self.snapshot.files;
-        if self.installed_values().is_none_or(|installed| installed.is_empty()) {
-            return Vec::new();
-        }
+fn is_equal_in(subject: Subject<'_>, revision: &Edits, file: &str) -> bool {
+    let installed = installed_values(subject, Snapshot { files: &subject.catalog.files, edits: revision });
+    installed.is_some_and(|installed| installed.is_equal_file(file, &ContainerResources::new()))
+}
 
-        let mut changed = DeployHistory::of(self.subject).branch.changed_since(self.subject.live.deployed_at());
-        changed.retain(|file| self.subject.catalog.may_be_values(file) && !files.is_default_values(file));
-        changed.retain(|file| {
-            let revisions = DeployHistory::of(self.subject).since_deploy(std::slice::from_ref(file));
-            revisions.iter().any(|revision| self.is_equal_in(revision, file))
-        });
-        files.texts().map(|(file, _)| file).filter(|file| changed.contains(*file)).collect()
-    }
+/// Keeps the candidates that have exactly the installed values, if any has. One that had those of an earlier
+/// revision stays too, because a hotfix with `--set` may have made the release equal to another environment.
+///
+/// `values_of` is also asked for the recent revisions of `files_of`.
+pub(super) fn prefer_equal<'a, T>(
+    sought: Sought<'a>,
+    snapshot: Snapshot<'a>,
+    candidates: &mut Vec<T>,
+    files_of: impl Fn(&T) -> Vec<String>,
+    values_of: impl Fn(&T, Snapshot<'_>) -> Value,
+) {
+    let Some(installed) = installed_values(sought.subject, snapshot).filter(|_| candidates.len() > 1) else { return };
+    let has = |candidate: &T, config: &'a Value| {
+        InstalledValues { config, ..installed }.equals(&values_of(candidate, snapshot), sought.desired)
+    };
+    let had = |candidate: &T| {
+        let revisions = DeployHistory::of(sought.subject).deployable(&files_of(candidate));
+        let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..snapshot }));
+        values.any(|values| installed.equals(&values, &ContainerResources::new()))
+    };
 
-    fn is_equal_in(&self, revision: &Edits, file: &str) -> bool {
-        let snapshot = Snapshot { edits: revision, ..self.snapshot };
-        let installed = self.installed_values().map(|installed| InstalledValues { snapshot, ..installed });
-        installed.is_some_and(|installed| installed.is_equal_file(file, &ContainerResources::new()))
-    }
-
-    /// Keeps the candidates that have exactly the installed values, if any has. One that had those of an earlier
-    /// revision stays too, because a hotfix with `--set` may have made the release equal to another environment.
-    ///
-    /// `values_of` is also asked for the recent revisions of `files_of`.
-    pub(super) fn prefer_equal<T>(
-        &self,
-        candidates: &mut Vec<T>,
-        files_of: impl Fn(&T) -> Vec<String>,
-        values_of: impl Fn(&T, Snapshot<'_>) -> Value,
-    ) {
-        let Some(installed) = self.installed_values().filter(|_| candidates.len() > 1) else { return };
-        let has = |candidate: &T, config: &'a Value| {
-            InstalledValues { config, ..installed }.equals(&values_of(candidate, self.snapshot), self.desired)
-        };
-        let had = |candidate: &T| {
-            let revisions = DeployHistory::of(self.subject).deployable(&files_of(candidate));
-            let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..self.snapshot }));
-            values.any(|values| installed.equals(&values, &ContainerResources::new()))
-        };
-
-        if candidates.iter().any(|one| has(one, installed.config) || had(one)) {
-            let configs = installed.earlier.iter().chain([installed.config]).collect::<Vec<_>>();
-            candidates.retain(|one| configs.iter().any(|config| has(one, config)) || had(one));
-        }
+    if candidates.iter().any(|one| has(one, installed.config) || had(one)) {
+        let configs = installed.earlier.iter().chain([installed.config]).collect::<Vec<_>>();
+        candidates.retain(|one| configs.iter().any(|config| has(one, config)) || had(one));
     }
 }
 

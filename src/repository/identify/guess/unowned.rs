@@ -1,129 +1,130 @@
 //! The candidate sources of a workload that no Argo CD or Flux owner points to.
 
-use super::release::{InstalledValues, drop_files_of_other_releases};
+use super::release::{
+    InstalledValues, drop_files_of_other_releases, formerly_equal_files, installed_values, prefer_equal,
+};
+use crate::repository::Naming;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::Pipeline;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{default_values, is_kustomization};
+use crate::repository::files::{Snapshot, default_values, is_kustomization};
+use crate::repository::identify::Sought;
 
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::objects;
 
-impl<'a> Lookup<'a> {
-    /// The candidates for a workload without a known Argo CD or Flux owner.
-    pub(in crate::repository::identify) fn unowned_pipelines(&self) -> Vec<Pipeline> {
-        if let Some(file) = &self.options.values_file {
-            return self.pipelines_reading_values(file);
-        }
-        let mut pipelines = Vec::new();
-        // A manifest with the name of a workload that Helm installed is a sample or a leftover.
-        if self.subject.live.release_name().is_none() || self.options.file.is_some() {
-            pipelines = self.subject.catalog.pipelines_deploying(&self.subject.definitions());
-        }
-        // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
-        // another kustomization includes it or nothing else was found.
-        let named =
-            self.options.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
-        let named = named.and_then(|path| {
-            self.snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone()))
+/// The candidates for a workload without a known Argo CD or Flux owner.
+pub(crate) fn unowned_pipelines(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Pipeline> {
+    if let Some(file) = &naming.values_file {
+        return pipelines_reading_values(sought.subject, snapshot, file);
+    }
+    let mut pipelines = Vec::new();
+    // A manifest with the name of a workload that Helm installed is a sample or a leftover.
+    if sought.subject.live.release_name().is_none() || naming.file.is_some() {
+        pipelines = sought.subject.catalog.pipelines_deploying(&sought.subject.definitions());
+    }
+    // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
+    // another kustomization includes it or nothing else was found.
+    let named = naming.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
+    let named = named
+        .and_then(|path| snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone())));
+    if let Some(file) =
+        named.filter(|file| sought.subject.catalog.readers(file).next().is_some() || pipelines.is_empty())
+    {
+        return vec![Pipeline::of(Build::of_file(&file))];
+    }
+    pipelines.extend(installed_chart_builds(sought, snapshot, naming).into_iter().map(Pipeline::of));
+    pipelines
+}
+
+/// The pipelines that read a values file, or else a Helm build of it.
+fn pipelines_reading_values(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &str) -> Vec<Pipeline> {
+    let releases = objects(snapshot.documents(file));
+    let releases =
+        releases.iter().filter_map(GitOpsOwner::from_object).filter(|owner| owner.kind == OwnerKind::HelmRelease);
+    let parents = subject.catalog.pipelines_deploying(&[file].into());
+    let mut pipelines = releases
+        .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), HELM_RELEASE_SOURCE)))
+        .collect::<Vec<_>>();
+    let is_chart = |build: &Build| matches!(build, Build::Helm(_));
+    let declared = subject.catalog.owners.iter().filter(|owner| owner.any_build_reads(file) && is_chart(&owner.leaf));
+    pipelines.extend(declared.filter(|_| subject.live.release_name().is_none()).map(|owner| owner.pipeline.clone()));
+    if pipelines.is_empty() {
+        pipelines.push(Pipeline::of(helm_build(subject, file)));
+    }
+    pipelines
+}
+
+/// The build of the workload's release with one values file.
+fn helm_build(subject: Subject<'_>, file: &str) -> Build {
+    let chart = subject.chart_reading(file);
+    let is_default = matches!(&chart, ChartSource::Local(directory) if default_values(directory) == file);
+    Build::Helm(HelmBuild {
+        chart,
+        release_name: subject.release_name().to_owned(),
+        namespace: subject.workload.namespace.clone(),
+        uses_release_values: true,
+        files: if is_default { Vec::new() } else { vec![file.to_owned()] },
+        ..HelmBuild::default()
+    })
+}
+
+/// The builds that may have installed the workload's chart.
+fn installed_chart_builds(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Build> {
+    let charts = sought.subject.local_charts();
+    let Some(installed) = installed_values(sought.subject, snapshot) else {
+        let builds = charts.iter().flat_map(|chart| {
+            sought.subject.catalog.chart_builds(
+                chart,
+                sought.subject.release_name(),
+                &sought.subject.workload.namespace,
+            )
         });
-        if let Some(file) =
-            named.filter(|file| self.subject.catalog.readers(file).next().is_some() || pipelines.is_empty())
-        {
-            return vec![Pipeline::of(Build::of_file(&file))];
-        }
-        pipelines.extend(self.installed_chart_builds().into_iter().map(Pipeline::of));
-        pipelines
+        return builds.collect();
+    };
+    if installed.is_empty() && !charts.is_empty() {
+        return charts.iter().map(|chart| helm_build(sought.subject, &default_values(chart))).collect();
     }
 
-    /// The pipelines that read a values file, or else a Helm build of it.
-    fn pipelines_reading_values(&self, file: &str) -> Vec<Pipeline> {
-        let releases = objects(self.snapshot.documents(file));
-        let releases =
-            releases.iter().filter_map(GitOpsOwner::from_object).filter(|owner| owner.kind == OwnerKind::HelmRelease);
-        let parents = self.subject.catalog.pipelines_deploying(&[file].into());
-        let mut pipelines = releases
-            .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), HELM_RELEASE_SOURCE)))
-            .collect::<Vec<_>>();
-        let is_chart = |build: &Build| matches!(build, Build::Helm(_));
-        let declared =
-            self.subject.catalog.owners.iter().filter(|owner| owner.any_build_reads(file) && is_chart(&owner.leaf));
-        pipelines.extend(
-            declared.filter(|_| self.subject.live.release_name().is_none()).map(|owner| owner.pipeline.clone()),
+    let mut files = possible_values_files(sought.subject, naming, installed);
+    if naming.file.is_none() {
+        let former = formerly_equal_files(sought.subject, snapshot).into_iter().filter(|file| !files.contains(file));
+        files.extend(former.collect::<Vec<_>>());
+        drop_files_of_other_releases(&mut files, sought.subject.release_name(), &sought.subject.live.release_names);
+        prefer_equal(
+            sought,
+            snapshot,
+            &mut files,
+            |file| vec![(*file).to_owned()],
+            |file, snapshot| InstalledValues { snapshot, ..installed }.values_of(file),
         );
-        if pipelines.is_empty() {
-            pipelines.push(Pipeline::of(self.helm_build(file)));
-        }
-        pipelines
     }
+    files.into_iter().map(|file| helm_build(sought.subject, file)).collect()
+}
 
-    /// The build of the workload's release with one values file.
-    fn helm_build(&self, file: &str) -> Build {
-        let chart = self.subject.chart_reading(file);
-        let is_default = matches!(&chart, ChartSource::Local(directory) if default_values(directory) == file);
-        Build::Helm(HelmBuild {
-            chart,
-            release_name: self.subject.release_name().to_owned(),
-            namespace: self.subject.workload.namespace.clone(),
-            uses_release_values: true,
-            files: if is_default { Vec::new() } else { vec![file.to_owned()] },
-            ..HelmBuild::default()
-        })
+/// The files that no stable value of a plain Helm release contradicts.
+pub(crate) fn possible_values_files<'a>(
+    subject: Subject<'a>,
+    naming: &Naming,
+    installed: InstalledValues<'a>,
+) -> Vec<&'a str> {
+    let mut files =
+        if installed.is_empty() { installed.empty_files(subject.release_name()) } else { installed.matching_files() };
+    if naming.file.is_none() {
+        drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
     }
+    files
+}
 
-    /// The builds that may have installed the workload's chart.
-    fn installed_chart_builds(&self) -> Vec<Build> {
-        let charts = self.subject.local_charts();
-        let Some(installed) = self.installed_values() else {
-            let builds = charts.iter().flat_map(|chart| {
-                self.subject.catalog.chart_builds(chart, self.subject.release_name(), &self.subject.workload.namespace)
-            });
-            return builds.collect();
-        };
-        if installed.is_empty() && !charts.is_empty() {
-            return charts.iter().map(|chart| self.helm_build(&default_values(chart))).collect();
-        }
-
-        let mut files = self.possible_values_files(installed);
-        if self.options.file.is_none() {
-            let former = self.formerly_equal_files().into_iter().filter(|file| !files.contains(file));
-            files.extend(former.collect::<Vec<_>>());
-            drop_files_of_other_releases(&mut files, self.subject.release_name(), &self.subject.live.release_names);
-            self.prefer_equal(
-                &mut files,
-                |file| vec![(*file).to_owned()],
-                |file, snapshot| InstalledValues { snapshot, ..installed }.values_of(file),
-            );
-        }
-        files.into_iter().map(|file| self.helm_build(file)).collect()
-    }
-
-    /// The files that no stable value of a plain Helm release contradicts.
-    pub(in crate::repository::identify) fn possible_values_files(
-        &self,
-        installed: InstalledValues<'a>,
-    ) -> Vec<&'a str> {
-        let mut files = if installed.is_empty() {
-            installed.empty_files(self.subject.release_name())
-        } else {
-            installed.matching_files()
-        };
-        if self.options.file.is_none() {
-            drop_files_of_other_releases(&mut files, self.subject.release_name(), &self.subject.live.release_names);
-        }
-        files
-    }
-
-    /// The refusal for a release whose values are spread over several files.
-    pub(super) fn split_values_error(&self) -> Option<PlacementError> {
-        let installed = self.installed_values().filter(|installed| installed.matching_files().is_empty())?;
-        let mut files = installed.suppliers(&installed.stable_paths());
-        // These belong to other releases.
-        files.retain(|file| !self.subject.catalog.helmfiles.inputs.contains(*file));
-        let files = installed.without_redundant(files).into_iter().map(str::to_owned).collect::<Vec<_>>();
-        let release = self.subject.release_name().to_owned();
-        (!files.is_empty()).then_some(PlacementError::SplitValues { release, files })
-    }
+/// The refusal for a release whose values are spread over several files.
+pub(super) fn split_values_error(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<PlacementError> {
+    let installed = installed_values(subject, snapshot).filter(|installed| installed.matching_files().is_empty())?;
+    let mut files = installed.suppliers(&installed.stable_paths());
+    // These belong to other releases.
+    files.retain(|file| !subject.catalog.helmfiles.inputs.contains(*file));
+    let files = installed.without_redundant(files).into_iter().map(str::to_owned).collect::<Vec<_>>();
+    let release = subject.release_name().to_owned();
+    (!files.is_empty()).then_some(PlacementError::SplitValues { release, files })
 }

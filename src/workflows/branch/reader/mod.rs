@@ -49,7 +49,7 @@ use crate::repository::git::Git;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::images::OtherImage;
 use crate::repository::live::LiveSource;
-use crate::repository::{Doubts, PlacementOptions, Tools};
+use crate::repository::{Doubts, Naming, PlacementOptions, Tools};
 use crate::workflows::live_source::live_source;
 use crate::workflows::local_clone::LocalClone;
 
@@ -227,7 +227,8 @@ impl BranchReader {
         let mut base = self.render(&deployed.base, &query, None).await?;
         // `commit -f --file` has told these sources apart.
         if let (Err(_), Some(file)) = (&base, proposals.leading.iter().find_map(|proposal| proposal.file.clone())) {
-            Arc::make_mut(&mut query).options = PlacementOptions { file: Some(file), ..PlacementOptions::default() };
+            let naming = Naming { file: Some(file), ..Naming::default() };
+            Arc::make_mut(&mut query).options = PlacementOptions { naming, ..PlacementOptions::default() };
             base = self.render(&deployed.base, &query, None).await?;
         }
         let base = match base {

@@ -131,7 +131,8 @@ impl Cell<'_> {
             || has_failed
             || cell.names(read, row.line.contains("-o json"))
             || (is_partial_or_waiting && shows_error);
-        (!is_right).then(|| format!("{}: {read:?} answers {status}, and the exit code is {:?}", row.line, cell.code))
+        let Observed { code, output, .. } = cell;
+        (!is_right).then(|| format!("{}: {read:?} answers {status}; exit code {code:?}\n{}", row.line, output.screen))
     }
 }
 
