@@ -69,7 +69,10 @@ impl Repository {
             PlacementError::Shared { .. } | PlacementError::Generated { .. } => {
                 let source = identify(sought, snapshot, naming).ok();
                 source.and_then(|source| {
-                    missing_setup(&Lookup { subject, snapshot, desired, naming, options, forecast: None }, &source)
+                    missing_setup(
+                        &Lookup { subject, snapshot, desired, source: &source, options, forecast: None },
+                        &source,
+                    )
                 })
             }
             PlacementError::NoEffect { is_hard_coded: true, .. } if !subject.local_charts().is_empty() => {
@@ -133,11 +136,9 @@ pub(super) fn unless_hard_coded(sought: Sought<'_>, snapshot: Snapshot<'_>, erro
 fn unmatched_entries(subject: Subject<'_>, snapshot: Snapshot<'_>, question: &Question) -> Vec<String> {
     let config = RepositoryConfig::of(snapshot).unwrap_or_default();
     let reasons: BTreeSet<String> = match question {
-        Question::Release { charts, .. } => config
-            .releases
-            .iter()
-            .filter_map(|entry| why_release_is_unmatched(subject, entry, charts))
-            .collect(),
+        Question::Release { charts, .. } => {
+            config.releases.iter().filter_map(|entry| why_release_is_unmatched(subject, entry, charts)).collect()
+        }
         Question::Environment { .. } => {
             let entries = config.helmfiles.iter().filter(|entry| !is_cluster(subject, entry.cluster.as_ref()));
             entries.map(|entry| of_other_cluster(subject, &format!("environment {}", entry.environment))).collect()
@@ -149,11 +150,7 @@ fn unmatched_entries(subject: Subject<'_>, snapshot: Snapshot<'_>, question: &Qu
     reasons.into_iter().take(MAX_ENTRIES).collect()
 }
 
-fn why_release_is_unmatched(
-    subject: Subject<'_>,
-    entry: &ReleaseEntry,
-    charts: &[String],
-) -> Option<String> {
+fn why_release_is_unmatched(subject: Subject<'_>, entry: &ReleaseEntry, charts: &[String]) -> Option<String> {
     let meaning = format!("release {}", entry.qualified_name());
     let is_here = is_cluster(subject, entry.cluster.as_ref());
     if is_release(subject, entry) {

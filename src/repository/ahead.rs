@@ -85,20 +85,14 @@ impl Repository {
     }
 
     /// Whether a render confirms what was predicted for the edits that have been applied.
-    pub(crate) fn keeps(
-        &self,
-        PredictedRender { forecast, request, edits, .. }: &PredictedRender,
-        options: &PlacementOptions,
-    ) -> bool {
+    pub(crate) fn keeps(&self, PredictedRender { forecast, request, edits, .. }: &PredictedRender) -> bool {
         let subject = self.subject(&request.workload, &request.live);
         let snapshot = Snapshot { edits, ..self.snapshot() };
-        let lookup =
-            Lookup { subject, snapshot, desired: &request.desired, naming: &options.naming, options, forecast: None };
 
         // The steps after the last predicted one were rendered, and compared with that one.
         let mut newest_first =
             (1..=self.steps.len()).rev().map(|count| self.steps[..count].iter().flat_map(Edits::clone));
-        newest_first.find_map(|files| forecast.holds_for(&lookup, &files.collect())).unwrap_or(true)
+        newest_first.find_map(|files| forecast.holds_for(subject, snapshot, &files.collect())).unwrap_or(true)
     }
 
     /// Discards everything that was applied, and these predictions. Later edits take no shortcut.
@@ -154,8 +148,7 @@ impl Repository {
     ) -> Option<PredictedRender> {
         let sought @ Sought { subject, desired, .. } = self.sought(requests[0]);
         let selected = identify(sought, self.snapshot(), &options.naming).ok()?;
-        let first =
-            Lookup { subject, snapshot: self.snapshot(), desired, naming: &selected.naming, options, forecast: None };
+        let first = Lookup { subject, snapshot: self.snapshot(), desired, source: &selected, options, forecast: None };
         let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
         if !is_chart && self.kustomization(requests[0], options).is_none() {
             return None;
@@ -184,7 +177,7 @@ impl Repository {
             let mut verdict = Verdict::Corrected;
             while verdict == Verdict::Corrected {
                 let edits = self.search_all(requests, options, Some(&forecast), on_searched);
-                verdict = forecast.confirm(&first, &edits);
+                verdict = forecast.confirm(subject, self.snapshot(), &edits);
             }
             confirmed = (verdict == Verdict::Confirmed).then_some(forecast);
         }
@@ -213,16 +206,13 @@ impl Repository {
         for request in requests {
             let sought @ Sought { subject, desired, .. } = self.sought(request);
             let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
-            let lookup = Lookup { subject, snapshot, desired, naming: &options.naming, options, forecast };
 
             // To identify it after the edits would take the renders that the forecast saves.
             let placement = with_source(sought, self.snapshot(), &options.naming, |source| {
                 let resolved = source.pipeline.resolve(&self.catalog, snapshot);
-                place(
-                    lookup,
-                    &Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() },
-                    &self.consumers,
-                )
+                let source =
+                    &Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() };
+                place(Lookup { subject, snapshot, desired, source, options, forecast }, &self.consumers)
             });
             edits.extend(placement.map(|placement| placement.files).unwrap_or_default());
             on_done();

@@ -43,6 +43,7 @@ pub(crate) mod operated;
 pub(crate) mod other_manifests;
 mod placement_log;
 mod prefer;
+mod readers;
 pub(crate) mod remote_url;
 mod render;
 mod revisions;
@@ -67,6 +68,7 @@ use self::identify::{Sought, identify, select_among, with_source};
 use self::live::{LiveSource, ReleaseValues};
 use self::memo::Memo;
 pub use self::naming::{NamedBy, Naming};
+use self::readers::installed::reading;
 pub use self::render::Renderer;
 use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
@@ -225,18 +227,11 @@ impl Repository {
         placement: &Placement,
         installed: &'a [ReleaseValues],
     ) -> Vec<&'a ReleaseValues> {
-        let options = PlacementOptions::default();
-        let lookup = Lookup {
-            subject: self.subject(workload, live),
-            snapshot: self.snapshot(),
-            desired: &placement.current,
-            naming: &options.naming,
-            options: &options,
-            forecast: None,
-        };
-        let reads_any =
-            |release: &&ReleaseValues| placement.values_files.iter().any(|file| lookup.may_read(release, file));
-        installed.iter().filter(reads_any).collect()
+        let subject = self.subject(workload, live);
+        let readers = installed.iter().filter(|release| {
+            placement.values_files.iter().any(|file| reading(subject, self.snapshot(), release, file).is_some())
+        });
+        readers.collect()
     }
 
     /// The renders of the search leave out a values schema with remote references.
@@ -284,13 +279,13 @@ impl Repository {
         let snapshot = self.snapshot();
         let place_after = |snapshot: Snapshot<'_>, desired: &ContainerResources| {
             with_source(Sought { desired, ..sought }, snapshot, naming, |source| {
-                place(Lookup { subject, snapshot, desired, naming, options, forecast: None }, source, &self.consumers)
+                place(Lookup { subject, snapshot, desired, source, options, forecast: None }, &self.consumers)
             })
         };
         let Some(take_out) = &options.take_out else { return place_after(snapshot, desired) };
 
         let source = &identify(sought, snapshot, naming)?;
-        let lookup = Lookup { subject, snapshot, desired, naming: &source.naming, options, forecast: None };
+        let lookup = Lookup { subject, snapshot, desired, source, options, forecast: None };
         edit::take_out::then_place(lookup, source, take_out, place_after)
     }
 
@@ -317,9 +312,10 @@ impl Repository {
         let Sought { subject, desired, .. } =
             Sought { subject: self.subject(workload, live), desired: &placement.current, accepts_twins: false };
         let sought = Sought { subject, desired, accepts_twins: false };
-        let source = select_among(sought, snapshot, &Naming::default(), vec![source.clone()]);
-        let lookup = Lookup { subject, snapshot, desired, naming: &options.naming, options: &options, forecast: None };
-        edit::hooks::verify(lookup, &source.map_err(|error| error.to_string())?, &changed)
+        let source = &select_among(sought, snapshot, &Naming::default(), vec![source.clone()])
+            .map_err(|error| error.to_string())?;
+        let lookup = Lookup { subject, snapshot, desired, source, options: &options, forecast: None };
+        edit::hooks::verify(lookup, source, &changed)
     }
 
     /// Makes later placements build on these file contents.

@@ -356,10 +356,10 @@ impl Planner {
         placed: impl Iterator<Item = (&WorkloadRef, &mut Placement)>,
         signals: &Signals,
     ) -> CommandResult<Confirmation> {
-        let (repository, options) = (self.repository.clone(), self.options.clone());
+        let repository = self.repository.clone();
         let check_predictions = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            let wrong = predictions.iter().filter(|prediction| !repository.keeps(prediction, &options));
+            let wrong = predictions.iter().filter(|prediction| !repository.keeps(prediction));
             let failed = wrong.flat_map(|prediction| prediction.workloads.clone()).collect();
             Confirmation { predictions, failed }
         };

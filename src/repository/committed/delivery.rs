@@ -25,7 +25,7 @@ impl CommitFiles {
             subject: self.subject(query),
             snapshot: self.snapshot(),
             desired: &live_values,
-            naming: &query.options.naming,
+            source: &rendition.source,
             options: &query.options,
             forecast: None,
         };

@@ -43,7 +43,7 @@ impl CommitFiles {
             subject: self.subject(query),
             snapshot,
             desired: &head.values,
-            naming: &query.options.naming,
+            source: &head.source,
             options: &query.options,
             forecast: None,
         };

@@ -10,6 +10,7 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::live::{GitOpsOwner, OwnerKind};
+use crate::repository::readers::{ReaderKind, Readers};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, Manifests};
 
@@ -81,9 +82,22 @@ impl CommitFiles {
         }
         let shared = inputs.intersection(changed).map(String::as_str).collect::<BTreeSet<_>>();
 
+        let readers = Readers { subject: self.subject(query), snapshot: self.snapshot(), source: &source.source };
+        let mut owners = Vec::new();
+        let mut roots = BTreeSet::new();
+        for file in &shared {
+            for reader in readers.of(file) {
+                match reader.kind {
+                    ReaderKind::Owner(owner) if owner.leaf_reads(file) => owners.push(owner),
+                    ReaderKind::Unowned(_) if self.catalog.roots(file).contains(&reader.name) => {
+                        drop(roots.insert(reader.name))
+                    }
+                    _ => {}
+                }
+            }
+        }
+
         let mut environments = Environments::default();
-        let readers = self.catalog.environments().filter(|owner| shared.iter().any(|file| owner.leaf_reads(file)));
-        let owners = readers.collect::<Vec<_>>();
         for owner in owners.iter().filter(|owner| !self.is_own_environment(owner, query, source)) {
             let build = narrow(&self.catalog, &owner.leaf, &shared);
             let output = self.catalog.renderer.render(self.snapshot(), &build, None);
@@ -91,7 +105,6 @@ impl CommitFiles {
             environments.0.insert(owner.pipeline.label(), known);
         }
 
-        let mut roots = shared.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
         roots.retain(|root| !inputs.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root)));
         roots.retain(|root| source.source.pipeline.hops.is_empty() || *root != source.source.pipeline.root.label());
         environments.0.extend(roots.into_iter().map(|root| (root, None)));

@@ -312,7 +312,7 @@ impl CommitFiles {
                     subject,
                     snapshot,
                     desired,
-                    naming: &selected.naming,
+                    source: &selected,
                     options: &PlacementOptions::default(),
                     forecast: None,
                 };

@@ -24,7 +24,7 @@ pub(super) fn in_order(
     current: &Resources,
     remaining: &Resources,
 ) -> Vec<EditLocation> {
-    let (selected, naming) = (verifier.selected, verifier.lookup.naming);
+    let (selected, naming) = (verifier.selected, &verifier.selected.naming);
     let snapshot = Snapshot { edits, ..verifier.lookup.snapshot };
     let (lookup, resolved) = (&Lookup { snapshot, ..verifier.lookup }, &selected.resolved);
     let path_and_file = naming.values_paths.get(container).zip(naming.named_file());

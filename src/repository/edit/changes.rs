@@ -32,7 +32,7 @@ fn has_request_above_limit(container: &Value) -> bool {
     json::resources(&container["resources"]).request_above_limit().is_some()
 }
 
-pub(super) struct Changes<'a> {
+pub(crate) struct Changes<'a> {
     old: &'a [Value],
     new: &'a [Value],
     fields: BTreeSet<Change>,
@@ -91,7 +91,7 @@ fn changed_fields(old: &[Value], new: &[Value]) -> BTreeSet<Change> {
 impl<'a> Changes<'a> {
     /// The unexpected differences. Fields that also differ in `rerender`, a second render of `old`, are random and ignored.
     /// No request or limit is, so those need no second render.
-    pub(super) fn between(
+    pub(crate) fn between(
         old: &'a [Value],
         new: &'a [Value],
         is_expected: impl Fn(usize, &[Segment]) -> bool,
@@ -112,7 +112,7 @@ impl<'a> Changes<'a> {
     }
 
     /// Describes the first difference, usually as `PATH of KIND NAME`.
-    pub(super) fn first(&self) -> Option<String> {
+    pub(crate) fn first(&self) -> Option<String> {
         if self.old.len() != self.new.len() {
             return Some("the number of rendered objects".to_owned());
         }
@@ -193,7 +193,7 @@ impl<'a> Changes<'a> {
     }
 
     /// The objects whose requests or limits differ, as `KIND NAME`.
-    pub(super) fn workloads(&self) -> BTreeSet<String> {
+    pub(crate) fn workloads(&self) -> BTreeSet<String> {
         let resources = self.fields.iter().filter(|change| json::resource_key(&change.path).is_some());
         resources.filter_map(|change| self.name(change.object)).collect()
     }

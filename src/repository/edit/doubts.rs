@@ -13,6 +13,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
 use crate::repository::identify::Source;
 use crate::repository::identify::installed::{doubt_about_replaced_values, had_live_resources};
+use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::Output;
 use crate::repository::{PlacementOptions, json};
 
@@ -57,7 +58,7 @@ pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &
     let Change { source, output, files, replaced } = *change;
     // With this, the checks record what they would otherwise refuse.
     let options = PlacementOptions { allow_shared: true, ..PlacementOptions::default() };
-    let lookup = Lookup { naming: &source.naming, options: &options, ..before };
+    let lookup = Lookup { options: &options, ..before };
     let verifier = Verifier { lookup, selected: source, targets: BTreeMap::new(), goal: ContainerResources::new() };
     let after = Edits::new();
 
@@ -70,8 +71,9 @@ pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &
     }
 
     let edited = files.iter().map(String::as_str).collect();
-    let _ = risks.check_other_environments(&verifier, consumers, &after, &edited);
-    let _ = risks.check_consumers(&verifier, consumers, &after, &edited);
+    let trial = TrialEdit::new(verifier.readers(), &after, &edited);
+    let _ = risks.check_other_environments(&verifier, consumers, &trial);
+    let _ = risks.check_consumers(&verifier, consumers, &trial);
 
     let about_release = files
         .last()

@@ -24,6 +24,7 @@ use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Source;
 use crate::repository::json::{self, JsonPath};
@@ -74,7 +75,7 @@ impl EditForecast {
     /// `None` unless the source renders completely.
     pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Option<Self> {
         let build = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
-        let output = lookup.render(lookup.snapshot, &build);
+        let output = lookup.subject.render(lookup.snapshot, &build);
         if output.incomplete_reason.is_some() {
             return None;
         }
@@ -86,7 +87,7 @@ impl EditForecast {
         };
         Some(Self {
             pipeline: selected.pipeline.clone(),
-            start: render_key(lookup, lookup.snapshot, &build),
+            start: render_key(lookup.subject, lookup.snapshot, &build),
             build,
             variants: Variants::of(output.clone()),
             output,
@@ -108,8 +109,8 @@ impl EditForecast {
             return;
         }
 
-        let before = render_key(lookup, lookup.snapshot, &self.build);
-        let after = render_key(lookup, Snapshot { edits, ..lookup.snapshot }, &self.build);
+        let before = render_key(lookup.subject, lookup.snapshot, &self.build);
+        let after = render_key(lookup.subject, Snapshot { edits, ..lookup.snapshot }, &self.build);
         let mut expected = self.expected.borrow_mut();
         let earlier = if before == self.start {
             Some(Effect::new())
@@ -126,35 +127,35 @@ impl EditForecast {
     }
 
     /// `None` for another source, or for edits whose effect is not known.
-    pub(crate) fn predict(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Output>> {
-        let key = render_key(lookup, snapshot, build);
+    pub(crate) fn predict(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Output>> {
+        let key = render_key(subject, snapshot, build);
         if let Some(known) = self.predictions.borrow().get(&key) {
             return Some(self.variants.with(known));
         }
 
-        let effect = self.effect(lookup, snapshot, build)?;
+        let effect = self.effect(subject, snapshot, build)?;
         self.predictions.borrow_mut().insert(key, effect.clone());
         Some(self.variants.with(&effect))
     }
 
-    fn effect(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Effect>> {
+    fn effect(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Effect>> {
         match &self.chart {
-            Some(chart) => chart.effect(lookup.subject.catalog, snapshot, build).map(Arc::new),
-            None => self.expected.borrow().get(&render_key(lookup, snapshot, build)).cloned(),
+            Some(chart) => chart.effect(subject.catalog, snapshot, build).map(Arc::new),
+            None => self.expected.borrow().get(&render_key(subject, snapshot, build)).cloned(),
         }
     }
 
     /// Renders the source with all `edits`. If that is as predicted, caches the steps towards it.
-    pub(crate) fn confirm(&mut self, lookup: &Lookup<'_>, edits: &Edits) -> Verdict {
-        let edited = Snapshot { edits, ..lookup.snapshot };
-        let Some(build) = self.build_at(lookup, edited) else { return Verdict::Failed };
-        let Some(whole) = self.effect(lookup, edited, &build) else { return Verdict::Failed };
+    pub(crate) fn confirm(&mut self, subject: Subject<'_>, start: Snapshot<'_>, edits: &Edits) -> Verdict {
+        let edited = Snapshot { edits, ..start };
+        let Some(build) = self.build_at(subject, edited) else { return Verdict::Failed };
+        let Some(whole) = self.effect(subject, edited, &build) else { return Verdict::Failed };
 
         // It stays in the cache, as the start of the next forecast for this source.
-        let renderer = &lookup.subject.catalog.renderer;
-        renderer.forget(render_key(lookup, edited, &build));
-        let actual = renderer.render(edited, &build, lookup.subject.live.release.as_ref());
-        if !self.is_as_predicted(lookup, &actual, &whole) {
+        let renderer = &subject.catalog.renderer;
+        renderer.forget(render_key(subject, edited, &build));
+        let actual = renderer.render(edited, &build, subject.live.release.as_ref());
+        if !self.is_as_predicted(subject, start, &actual, &whole) {
             self.predictions.take();
             return self.chart.as_mut().map_or(Verdict::Failed, |chart| chart.learn_dropped(&self.output, &actual));
         }
@@ -175,33 +176,32 @@ impl EditForecast {
                 self.cached.push(key);
             }
         }
-        self.confirmed = Some(render_key(lookup, edited, &build));
+        self.confirmed = Some(render_key(subject, edited, &build));
         Verdict::Confirmed
     }
 
     /// Whether `edits` that were really made are as predicted too; `None` if no prediction was used for them. If a
     /// workload was left out, they are only a step, in which that workload may inherit a value from another.
-    pub(crate) fn holds_for(&self, lookup: &Lookup<'_>, edits: &Edits) -> Option<bool> {
-        let edited = Snapshot { edits, ..lookup.snapshot };
-        let build = self.build_at(lookup, edited)?;
-        if [Some(self.start), self.confirmed].contains(&Some(render_key(lookup, edited, &build))) {
+    pub(crate) fn holds_for(&self, subject: Subject<'_>, start: Snapshot<'_>, edits: &Edits) -> Option<bool> {
+        let edited = Snapshot { edits, ..start };
+        let build = self.build_at(subject, edited)?;
+        if [Some(self.start), self.confirmed].contains(&Some(render_key(subject, edited, &build))) {
             return Some(true);
         }
-        let effect = self.effect(lookup, edited, &build)?;
-        let actual =
-            lookup.subject.catalog.renderer.render_uncached(edited, &build, lookup.subject.live.release.as_ref());
-        Some(self.is_as_predicted(lookup, &actual, &effect))
+        let effect = self.effect(subject, edited, &build)?;
+        let actual = subject.catalog.renderer.render_uncached(edited, &build, subject.live.release.as_ref());
+        Some(self.is_as_predicted(subject, start, &actual, &effect))
     }
 
-    fn build_at(&self, lookup: &Lookup<'_>, snapshot: Snapshot<'_>) -> Option<Build> {
-        let leaf = self.pipeline.resolve(lookup.subject.catalog, snapshot).ok()?.leaf;
-        Some(narrow(lookup.subject.catalog, &leaf, &lookup.subject.definitions()))
+    fn build_at(&self, subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<Build> {
+        let leaf = self.pipeline.resolve(subject.catalog, snapshot).ok()?.leaf;
+        Some(narrow(subject.catalog, &leaf, &subject.definitions()))
     }
 
     /// Whether the render shows nothing but the `effect`.
-    fn is_as_predicted(&self, lookup: &Lookup<'_>, actual: &Output, effect: &Effect) -> bool {
-        let Catalog { renderer, random_fields, .. } = lookup.subject.catalog;
-        let release = lookup.subject.live.release.as_ref();
+    fn is_as_predicted(&self, subject: Subject<'_>, start: Snapshot<'_>, actual: &Output, effect: &Effect) -> bool {
+        let Catalog { renderer, random_fields, .. } = subject.catalog;
+        let release = subject.live.release.as_ref();
         let is_whole = actual.incomplete_reason.is_none() && actual.objects.len() == self.output.objects.len();
         if !is_whole || !effect.iter().all(|(field, value)| field.has(value, actual)) {
             return false;
@@ -211,7 +211,7 @@ impl EditForecast {
             &self.pipeline.label(),
             [&self.output.objects, &actual.objects],
             |object, path| effect.contains_key(&Field { object, path: path.into() }),
-            || renderer.render_again(lookup.snapshot, &self.build, release, &self.output).objects,
+            || renderer.render_again(start, &self.build, release, &self.output).objects,
         );
         changes.first().is_none()
     }
@@ -293,8 +293,8 @@ fn copies_resources(lookup: &Lookup<'_>, build: &Build) -> bool {
     })
 }
 
-fn render_key(lookup: &Lookup<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {
-    lookup.subject.catalog.renderer.key(snapshot, build, lookup.subject.live.release.as_ref())
+fn render_key(subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {
+    subject.catalog.renderer.key(snapshot, build, subject.live.release.as_ref())
 }
 
 fn chart_key(catalog: &Catalog, snapshot: Snapshot<'_>, helm: &HelmBuild) -> RenderKey {

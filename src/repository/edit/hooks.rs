@@ -16,6 +16,7 @@ use crate::manifest::path::{is_well_formed, json_documents};
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Edits, Snapshot, base_name, is_yaml};
 use crate::repository::identify::Source;
+use crate::repository::readers::trial::TrialEdit;
 
 /// Those of the `actual` contents after a hook that may render differently than the `planned` ones.
 pub(crate) fn changed_files(planned: Snapshot<'_>, actual: &Edits) -> Edits {
@@ -43,10 +44,10 @@ pub(crate) fn verify(lookup: Lookup<'_>, selected: &Source, by_hook: &Edits) -> 
             if let Some(follower) = followers.first() {
                 return Err(format!("that changes {follower}"));
             }
-            let affected = verifier.affected_environments(&edits, &changed);
+            let affected = TrialEdit::new(verifier.readers(), &edits, &changed).affected(false);
             // An environment that cannot be rendered reads every file of its chart, including the documentation.
             let changes = affected.iter().find(|other| other.unrendered_reason.is_none() || is_yaml(&other.file));
-            changes.map_or(Ok(()), |other| Err(format!("that changes {}", other.label)))
+            changes.map_or(Ok(()), |other| Err(format!("that changes {}", other.name)))
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
+use crate::repository::readers::Readers;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::set_flag;
 
@@ -154,7 +155,12 @@ pub(crate) fn in_values(
     let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
     let mut layers = Layers { lookup, path, shape, locations: Vec::new() };
     if let Some(id) = &helm.helmfile {
-        layers.locations = in_release(lookup, id, path, shape);
+        layers.locations = in_release(
+            Readers { subject: lookup.subject, snapshot: lookup.snapshot, source: lookup.source },
+            id,
+            path,
+            shape,
+        );
     }
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
@@ -170,11 +176,11 @@ pub(crate) fn in_values(
         for (index, file) in values_files(lookup, helm).iter().enumerate() {
             let is_top_layer = index == 0;
             // Without an owner, there is no way to tell which other releases read the lower layers.
-            let is_declared = lookup.naming.declares(helm) && helm.files.contains(file);
+            let is_declared = lookup.source.naming.declares(helm) && helm.files.contains(file);
             if is_top_layer
                 || is_declared
                 || !resolved.parents.is_empty()
-                || lookup.naming.named_file() == Some(file.as_str())
+                || lookup.source.naming.named_file() == Some(file.as_str())
             {
                 let has_only_defaults =
                     (file.ends_with("/values.yaml") || helm.helmfile.is_some()) && helm.files.is_empty();
@@ -222,7 +228,7 @@ fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
         .rev()
         .cloned()
         .chain(defaults)
-        .filter(|file| lookup.snapshot.has(file) || creates(lookup.subject, lookup.naming, helm, file));
+        .filter(|file| lookup.snapshot.has(file) || creates(lookup.subject, &lookup.source.naming, helm, file));
     files.map(|file| lookup.snapshot.files.resolve(&file).to_owned()).collect()
 }
 

@@ -15,6 +15,8 @@
 //! A lower layer of Helm values comes first only if the repository declares the owner. It does not if it looks like a
 //! common one, such as `common.yaml`, or is a chart's `values.yaml` below another values file.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::Value;
 
 use super::documents::{Addressees, SourceDocument, input_documents};
@@ -25,12 +27,14 @@ use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, value_at};
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::consumers::stages::{stages, words};
+use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Snapshot, base_name, folder};
 use crate::repository::identify::Source;
 use crate::repository::json::{self, items, leaves, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
+use crate::repository::readers::{Reader, ReaderKind, Relation};
 use crate::repository::render::build::Build;
 
 /// The words in the name of a patch that say nothing about its purpose.
@@ -44,26 +48,44 @@ pub(super) fn sort(
     remaining: &Resources,
     locations: &mut [EditLocation],
 ) {
+    let files = locations.iter().flat_map(|location| location.setup.keys().chain([&location.file]));
+    let files = files.cloned().collect::<BTreeSet<_>>();
+    let others: BTreeMap<_, Vec<_>> =
+        files.iter().map(|file| (file, verifier.readers().others_of(file).collect())).collect();
+
     locations.sort_by_cached_key(|location| {
+        let of_file = &others[&location.file];
         let is_home = may_be_home(verifier, location)
             && sets_any(snapshot, location, remaining)
-            && !verifier.is_shared(&location.file);
+            && !of_file.iter().any(|other| shares(verifier.selected, other, &location.file));
         let mut files = location.setup.keys().chain([&location.file]);
         let is_unsynced = !is_home && files.clone().any(|file| is_unsynced(&verifier.lookup, verifier.selected, file));
-        if !is_home && location.preference < Preference::New && is_inherited(verifier, &location.file) {
+        if !is_home && location.preference < Preference::New && is_inherited(verifier, of_file, &location.file) {
             return (true, is_unsynced, Preference::Inherited);
         }
-        if !is_home && location.preference < Preference::Owner && files.any(|file| is_deployed_alike(verifier, file)) {
+        if !is_home
+            && location.preference < Preference::Owner
+            && files.any(|file| is_deployed_alike(verifier.selected, &others[file], file))
+        {
             return (true, is_unsynced, Preference::Inherited);
         }
         (!is_home, is_unsynced, if is_home { Preference::Existing } else { location.preference })
     });
 }
 
+/// An owner that is only declared in the file, beside the workload's own, does not share its values.
+fn shares(source: &Source, other: &Reader<'_>, file: &str) -> bool {
+    match other.kind {
+        ReaderKind::Owner(owner) => owner.leaf_reads(file) || owner.pipeline.root != source.pipeline.root,
+        ReaderKind::Unowned(_) => true,
+        _ => false,
+    }
+}
+
 /// Whether another environment deploys the same path with this file, and patches no resources. See [`is_inherited`].
-fn is_deployed_alike(verifier: &Verifier<'_>, file: &str) -> bool {
-    let Verifier { lookup, selected, .. } = verifier;
-    verifier.declared_readers(file).into_iter().any(|other| {
+fn is_deployed_alike(selected: &Source, others: &[Reader<'_>], file: &str) -> bool {
+    others.iter().any(|reader| {
+        let ReaderKind::Owner(other) = reader.kind else { return false };
         let Build::Manifests(manifests) = &other.leaf else { return false };
         let may_override = !manifests.components.is_empty()
             || manifests.overlay.values().any(|field| mentions_resources(&field.to_string()));
@@ -72,29 +94,31 @@ fn is_deployed_alike(verifier: &Verifier<'_>, file: &str) -> bool {
         other.leaf_reads(file)
             && !may_override
             && own_builds.any(|build| matches!(build, Build::Manifests(own) if own.entries == manifests.entries))
-            && !lookup.subject.catalog.is_parked_copy(&other.pipeline, &selected.pipeline, lookup.snapshot)
+            && reader.relation == Relation::Other
     })
 }
 
 /// Whether another overlay takes the workload from this file, and has no resources of its own for it. An edit there
 /// would cost a build of that overlay, only to be refused.
-fn is_inherited(verifier: &Verifier<'_>, file: &str) -> bool {
+fn is_inherited(verifier: &Verifier<'_>, others: &[Reader<'_>], file: &str) -> bool {
     let Verifier { lookup, selected, .. } = verifier;
     let leaf = &selected.resolved.leaf;
     let (Build::Manifests(_), Some(workload), None) = (leaf, &selected.rendered, &lookup.subject.live.operated) else {
         return false;
     };
     let own = lookup.subject.catalog.inputs(leaf);
-    let declared = verifier.declared_readers(file).into_iter().map(|owner| owner.leaf.clone());
 
-    declared.chain(verifier.undeclared_readers(file)).any(|other| {
-        let inputs = lookup.subject.catalog.inputs(&other);
+    others.iter().any(|reader| {
+        let (ReaderKind::Owner(DeclaredOwner { leaf: other, .. }) | ReaderKind::Unowned(other)) = &reader.kind else {
+            return false;
+        };
+        let inputs = lookup.subject.catalog.inputs(other);
         let reads_our_overlay = own.kustomizations.iter().all(|own| inputs.files.contains(own));
         if !inputs.files.contains(file) || reads_our_overlay {
             return false;
         }
-        let documents = input_documents(lookup, &[&other], &["ontainers"]);
-        let addressees = Addressees::of(lookup, &other, &documents, workload);
+        let documents = input_documents(lookup, &[other], &["ontainers"]);
+        let addressees = Addressees::of(lookup, other, &documents, workload);
         let mut patches =
             documents.iter().filter(|one| !own.files.contains(&one.file) && !addressees.is_for_another(one));
         !patches.any(|patch| patch.value["resources"].is_null() && patch.value.to_string().contains("resources"))

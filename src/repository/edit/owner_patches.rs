@@ -96,7 +96,7 @@ pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &Source) -> Option<St
             id.environment.root
         ));
     }
-    if matches!(&selected.resolved.leaf, Build::Helm(helm) if lookup.naming.declares(helm)) {
+    if matches!(&selected.resolved.leaf, Build::Helm(helm) if lookup.source.naming.declares(helm)) {
         return Some(
             "the last declared file must be this environment's own; check their order, or add a file to both the deploy \
             and the declaration, which kapr then creates"

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::environments::{Affected, InUse};
 use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
 use crate::repository::identify::installed::doubt_about_replaced_values;
+use crate::repository::readers::Relation;
+use crate::repository::readers::trial::{Affected, TrialEdit};
 
 use crate::core::model::suggestion::Hint;
 
@@ -14,7 +15,7 @@ use crate::repository::consumers::{Consumer, Consumers, EditReach, Usage};
 use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Edits, Snapshot};
+use crate::repository::files::Edits;
 
 use crate::repository::render::build::Build;
 
@@ -111,8 +112,7 @@ impl Risks {
         &mut self,
         verifier: &Verifier<'_>,
         consumers: &Consumers,
-        edits: &Edits,
-        edited: &BTreeSet<&str>,
+        trial: &TrialEdit<'_>,
     ) -> Result<(), PlacementError> {
         let id = verifier.selected.resolved.leaf.helmfile();
         let own = verifier
@@ -126,16 +126,16 @@ impl Risks {
         if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
             self.doubts.add(Doubt::UnknownHelmfileTarget { field, root: release.environment.root.clone() });
         }
-        let mut affected = verifier.affected_environments(edits, edited);
+        let mut affected = trial.affected(verifier.lookup.options.allow_shared);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
-        for Affected { file, label, unrendered_reason, usage, workloads } in affected {
-            let doubt = match &usage {
-                InUse::Yes => None,
-                InUse::IfDefaultIsDeployed(root) if consumers.deploys_default_environment(root) => None,
-                InUse::IfDefaultIsDeployed(_) | InUse::Unlikely => {
+        for Affected { file, name: label, unrendered_reason, relation, workloads } in affected {
+            let doubt = match &relation {
+                Relation::Same | Relation::Other => None,
+                Relation::UnusedDefault(root) if consumers.deploys_default_environment(root) => None,
+                Relation::UnusedDefault(_) | Relation::Unused => {
                     Some(Doubt::UnusedEnvironmentChanges { environment: label.clone() })
                 }
-                InUse::IfInstalledWithFile => Some(Doubt::MayReadFile { release: label.clone(), file: file.clone() }),
+                Relation::Possible => Some(Doubt::MayReadFile { release: label.clone(), file: file.clone() }),
             };
             if let Some(doubt) = doubt {
                 self.doubts.add(doubt);
@@ -168,17 +168,15 @@ impl Risks {
         &mut self,
         verifier: &Verifier<'_>,
         consumers: &Consumers,
-        edits: &Edits,
-        edited: &BTreeSet<&str>,
+        trial: &TrialEdit<'_>,
     ) -> Result<(), PlacementError> {
         let Verifier { lookup, selected, .. } = verifier;
-        let new_tree = Snapshot { edits, ..lookup.snapshot };
-        let differs = |build: &Build| match verifier.build_differs(build, build, new_tree, edited) {
+        let differs = |build: &Build| match trial.build_differs(build) {
             Ok(true) => EditReach::Changed,
             Ok(false) => EditReach::Unchanged,
             Err(_) => EditReach::Unknown,
         };
-        for file in edited {
+        for file in trial.edited {
             let mut found = consumers.of(lookup, selected, file, &differs);
             found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));
             for consumer in found {

@@ -24,9 +24,9 @@ use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::doubt::Doubts;
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::identify::Source;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::live::OwnerKind;
+use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::build::Build;
 use crate::repository::{CONFIG_FILE, NamedBy, json};
 
@@ -86,9 +86,8 @@ struct Search<'a> {
 }
 
 /// Finds the edit that gives a workload its desired resources. Writes nothing to the work tree.
-pub(crate) fn place(lookup: Lookup<'_>, selected: &Source, consumers: &Consumers) -> Result<Placement, PlacementError> {
-    let lookup = Lookup { naming: &selected.naming, ..lookup };
-    let desired = lookup.desired;
+pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placement, PlacementError> {
+    let Lookup { source: selected, desired, .. } = lookup;
     let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
     let output = lookup.render(lookup.snapshot, &leaf);
 
@@ -165,8 +164,10 @@ impl Search<'_> {
         // Git reports the changes in a submodule as those of its directory.
         let in_git = |file: String| lookup.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
         let inputs = builds.flat_map(|build| lookup.subject.catalog.inputs(build).ordered.clone()).map(in_git);
-        let has_saved_overlay = lookup.naming.file.is_some() && lookup.naming.named_by != Some(NamedBy::Flags);
-        let declaration = (lookup.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
+        let has_saved_overlay =
+            lookup.source.naming.file.is_some() && lookup.source.naming.named_by != Some(NamedBy::Flags);
+        let declaration =
+            (lookup.source.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
         let unsynced =
             files.keys().filter(|file| is_unsynced(lookup, selected, file)).cloned().collect::<BTreeSet<_>>();
         // Only the live Application shows that no other repository syncs it.
@@ -325,11 +326,11 @@ impl Search<'_> {
         if let Some(file) = lookup.subject.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
         }
-        let origin = match (lookup.naming.values_paths.get(name), lookup.naming.values_file.as_ref()) {
+        let origin = match (lookup.source.naming.values_paths.get(name), lookup.source.naming.values_file.as_ref()) {
             (Some(path), Some(file)) => format!("{path} of {file}"),
             _ => selected.pipeline.label(),
         };
-        let is_hard_coded = !lookup.naming.values_paths.contains_key(name)
+        let is_hard_coded = !lookup.source.naming.values_paths.contains_key(name)
             && is_hard_coded(lookup, &selected.resolved.leaf, &self.current[name]);
         PlacementError::NoEffect { container, origin, is_hard_coded }
     }
@@ -399,8 +400,9 @@ impl Search<'_> {
                     risks.check_generated(self.verifier, self.consumers, file)?;
                 }
                 risks.check_against_release(self.verifier, &edits, &location.file)?;
-                risks.check_other_environments(self.verifier, self.consumers, &edits, &edited)?;
-                risks.check_consumers(self.verifier, self.consumers, &edits, &edited)?;
+                let trial = TrialEdit::new(self.verifier.readers(), &edits, &edited);
+                risks.check_other_environments(self.verifier, self.consumers, &trial)?;
+                risks.check_consumers(self.verifier, self.consumers, &trial)?;
                 risks.side_effects = side_effects;
                 self.risks = risks;
                 (self.edits, self.current) = (edits, rendered);

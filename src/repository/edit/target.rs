@@ -61,10 +61,10 @@ impl Target {
         }
         let live = json::container_resources(lookup.subject.live.with_pods(), container);
         let flat = |keys| Self::Flat { keys, live: live.unwrap_or_default() };
-        if let Some(values_path) = lookup.naming.values_paths.get(container) {
+        if let Some(values_path) = lookup.source.naming.values_paths.get(container) {
             // A `--values-path` starts at the top of the file, which may be above the values.
             let layers = in_values(lookup, &selected.resolved, &[], Shape::Resources);
-            let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.naming.named_file());
+            let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.source.naming.named_file());
             let is_whole_layer = layers.clone().any(|layer| dotted(&layer.path) == *values_path);
             let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
             let holds_block = |node: &Value| {
@@ -84,7 +84,7 @@ impl Target {
         } else {
             format!("{container}.resources")
         });
-        let is_conventional = lookup.naming.names_chart() && json::get(object, &conventional).is_object();
+        let is_conventional = lookup.source.naming.names_chart() && json::get(object, &conventional).is_object();
         let mut blocks = Vec::new();
         json::walk(object, &mut Vec::new(), &mut |path, value| {
             blocks.extend(is_block(value).then(|| (path.to_vec(), Self::Block(path.to_vec()))));

@@ -27,7 +27,7 @@ impl Placement {
 /// A note on each input that kapr cannot read.
 pub(super) fn inputs(lookup: &Lookup<'_>, leaf: &Build, edited: &Edits) -> Vec<String> {
     let mut unread = Vec::from_iter(leaf.unread_reason().map(|reason| format!("{reason}; {MAY_OVERRIDE}")));
-    for file in lookup.naming.untracked_files(lookup.snapshot.files, leaf) {
+    for file in lookup.source.naming.untracked_files(lookup.snapshot.files, leaf) {
         let effect = if edited.contains_key(file) {
             "kapr creates it, and the deploy must read it".to_owned()
         } else {

@@ -19,6 +19,7 @@ use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Source;
 use crate::repository::json::JsonPath;
 use crate::repository::operated::needs_item;
+use crate::repository::readers::Readers;
 use crate::repository::render::Output;
 use crate::repository::render::build::Build;
 use crate::repository::{followers, json};
@@ -56,7 +57,11 @@ pub(crate) enum EditVerdict {
     },
 }
 
-impl Verifier<'_> {
+impl<'a> Verifier<'a> {
+    pub(super) const fn readers(&self) -> Readers<'a> {
+        Readers { subject: self.lookup.subject, snapshot: self.lookup.snapshot, source: self.selected }
+    }
+
     /// The output of the last build, and the index of the workload in it. If a chart cannot be rendered, its values
     /// stand in for the workload.
     fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {

@@ -82,7 +82,7 @@ fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
     let place = |repository: &Repository| repository.place(&requests[0].workload, &tree.live, &desired, &tree.options);
 
     repository.apply(place(&repository).unwrap().files);
-    assert!(!repository.keeps(&predictions[0], &tree.options));
+    assert!(!repository.keeps(&predictions[0]));
     repository.check_each_edit(&predictions);
     assert!(matches!(place(&repository), Err(PlacementError::SideEffect { .. })));
 }

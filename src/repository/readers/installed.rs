@@ -1,0 +1,335 @@
+//! The other installed Helm releases that read an edited values file. For example, the charts `web` and `worker` are both
+//! installed with `production.yaml`, and both read `resources`.
+//!
+//! Helm records neither a release's files nor their order, so only its values can tell. Unless something gives it other
+//! files, they mean this:
+//!
+//! | the release has | an edit that changes it is |
+//! |---|---|
+//! | all values of the file, or of a recent revision | refused |
+//! | the same, but its own amounts for the edited keys, which may come from a later file | not verified |
+//! | the same and more, but the file is named after our release, which has another chart | not verified |
+//! | the same, but another chart that the repository lacks, in another namespace | not verified |
+//! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
+//!
+//! A release that lacks a key of the file was not installed with it, because Helm keeps every key that it is given.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::trial::{Differs, differ};
+use super::{Reader, ReaderKind, Readers, Relation};
+use crate::manifest::path::Segment;
+use crate::repository::config::RepositoryConfig;
+use crate::repository::discovery::helmfile::fits;
+use crate::repository::discovery::history::DeployHistory;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
+use crate::repository::json::{self, JsonPath, string};
+use crate::repository::live::{OtherRelease, ReleaseValues};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::saved::is_cluster;
+
+/// What a release may have got from a file.
+pub(crate) struct Reading {
+    /// The values of the file, in the revision that the release has.
+    given: Value,
+    /// The keys of those for which the release has another value.
+    overridden: Vec<JsonPath>,
+}
+
+impl Reading {
+    /// The keys that an edit of `file` changes, and that the release does not override.
+    pub(super) fn changed_keys(
+        &self,
+        installed: &ReleaseValues,
+        after: Snapshot<'_>,
+        file: &str,
+    ) -> BTreeSet<JsonPath> {
+        // `--set` can change a single item of a list, so this compares the items too.
+        let overridden = installed.differing_keys(&expected_keys(&installed.values, &self.given), &self.given);
+        let mut changed = json::differences(&Snapshot::unedited(after.files).values(file), &after.values(file));
+        changed.retain(|path| !overridden.contains(path));
+        changed
+    }
+
+    /// Whether the release has all of these keys from elsewhere, perhaps from a later file.
+    pub(super) fn has_own_amounts(&self, installed: &ReleaseValues, keys: &BTreeSet<JsonPath>) -> bool {
+        keys.iter().all(|path| json::get(&self.given, path).is_null() && !json::get(&installed.values, path).is_null())
+    }
+}
+
+pub(super) fn releases<'a>(Readers { subject, snapshot, .. }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+    let readers = subject.live.other_releases.iter().filter_map(|other| {
+        let installed = &other.values;
+        let reading =
+            reading(subject, snapshot, installed, file).filter(|one| !is_of_other_repository(subject, other, one))?;
+
+        let may_be_chance = !installed.equals(&reading.given) && is_named_only_after_us(subject, other, file);
+        let is_likely = reading.overridden.is_empty() && !may_be_chance && !is_stranger(subject, other);
+        let relation = if is_likely { Relation::Other } else { Relation::Possible };
+        let name = format!("Helm release {}/{}", installed.namespace, installed.name);
+        Some(Reader { name, relation, kind: ReaderKind::Installed(other, reading) })
+    });
+    readers.collect()
+}
+
+/// Whether a release renders differently once it has the `changed` keys of the `new` values.
+pub(super) fn differs(
+    Readers { subject, snapshot, .. }: Readers<'_>,
+    OtherRelease { values: installed, release }: &OtherRelease,
+    new: &Value,
+    changed: &BTreeSet<JsonPath>,
+) -> Differs {
+    if changed.is_empty() {
+        return Ok(false);
+    }
+
+    let before = HelmBuild {
+        // The release's own copy of its chart lacks the subcharts.
+        chart: local_chart(subject, release).map_or(ChartSource::Unknown, ChartSource::Local),
+        release_name: installed.name.clone(),
+        namespace: installed.namespace.clone(),
+        uses_release_values: true,
+        ..HelmBuild::default()
+    };
+    let after = Build::Helm(HelmBuild { values: values_at(new, changed), ..before.clone() });
+    let before = Build::Helm(before);
+
+    let renderer = &subject.catalog.renderer;
+    let outputs = [&before, &after].map(|build| renderer.render(snapshot, build, Some(release)));
+    differ(&outputs, || renderer.render_again(snapshot, &before, Some(release), &outputs[0]).objects)
+}
+
+/// `None` if the release was not installed with the file.
+pub(crate) fn reading(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    release: &ReleaseValues,
+    file: &str,
+) -> Option<Reading> {
+    let is_own = release.name == subject.release_name() && release.namespace == subject.release_namespace();
+    if is_own || release.has_owner {
+        return None;
+    }
+
+    let values = DeployHistory::of(subject).tip().values(file);
+    let current = [values.clone(), Snapshot::unedited(&subject.catalog.files).values(file)]
+        .into_iter()
+        .find(|now| contains(&release.values, now));
+    let reading = match current.or_else(|| earlier_revision(subject, release, file, &values)) {
+        Some(_) if equals_other_file(subject, release, file, &values) => return None,
+        Some(given) => Reading { given, overridden: Vec::new() },
+        None => with_overrides(subject, release, file, &values)?,
+    };
+    (!is_given_other_files(subject, snapshot, release, file)).then_some(reading)
+}
+
+/// What another release may have got from its own file, which may have changed since it was deployed.
+fn possible_values(subject: Subject<'_>, release: &ReleaseValues, file: &str) -> Vec<Value> {
+    let mut values = DeployHistory::of(subject).values_since(file, release.deployed_at);
+    values.push(Snapshot::unedited(&subject.catalog.files).values(file));
+    values
+}
+
+/// The one that a release has which awaits its upgrade. A file often starts as a copy of another environment's.
+fn earlier_revision(subject: Subject<'_>, release: &ReleaseValues, file: &str, values: &Value) -> Option<Value> {
+    if !release.has_a_key_of(values) {
+        return None;
+    }
+
+    let earlier = DeployHistory::of(subject)
+        .values_since(file, None)
+        .iter()
+        .find(|earlier| contains(&release.values, earlier))
+        .cloned()?;
+    let mut named_after = other_values_files(subject, file).filter(|other| release.names(other));
+    (!named_after.any(|other| release.has_a_key_of(&DeployHistory::of(subject).tip().values(other)))).then_some(earlier)
+}
+
+/// For a release that has other values for some keys of the file, or of a recent revision.
+fn with_overrides(subject: Subject<'_>, release: &ReleaseValues, file: &str, values: &Value) -> Option<Reading> {
+    if !whole_keys(&release.values, values).iter().any(|path| has_key(&release.values, path)) {
+        return None;
+    }
+
+    let earlier = DeployHistory::of(subject).values_since(file, None);
+    let given = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given))?;
+    let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
+    let reading = Reading { given: given.clone(), overridden };
+
+    // Beside our release, the file of another environment may fit by chance.
+    let is_beside_us = release.namespace == subject.release_namespace();
+    let mut others = other_values_files(subject, file).filter(|other| !is_beside_us || release.hints_at(other, file));
+    let has_better_file = others.any(|other| {
+        possible_values(subject, release, other).iter().any(|values| release.fits_better(values, &reading))
+    });
+    (!reading.overridden.is_empty() && !has_better_file).then_some(reading)
+}
+
+fn other_values_files<'a>(subject: Subject<'a>, file: &str) -> impl Iterator<Item = &'a str> {
+    let others = subject.catalog.files.texts().map(|(other, _)| other).filter(move |other| *other != file);
+    others.filter(|other| subject.catalog.may_be_values(other) && !subject.catalog.files.is_default_values(other))
+}
+
+fn is_given_other_files(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &ReleaseValues, file: &str) -> bool {
+    let is_of_helmfile =
+        subject.catalog.helmfiles.releases.iter().any(|one| {
+            fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
+        });
+    let is_declared = RepositoryConfig::of(snapshot).unwrap_or_default().releases.iter().any(|entry| {
+        let is_in_namespace = entry.namespace.as_ref().is_none_or(|own| *own == release.namespace);
+        let is_its_entry = entry.name == release.name && is_in_namespace && is_cluster(subject, entry.cluster.as_ref());
+        is_its_entry && (entry.chart.is_some() || entry.values_files != [file])
+    });
+    is_of_helmfile || is_declared
+}
+
+fn equals_other_file(subject: Subject<'_>, release: &ReleaseValues, file: &str, values: &Value) -> bool {
+    let catalog = subject.catalog;
+    // Two files may be equal, and then only the name tells which is meant.
+    let is_only_a_part = !json::differences(values, &release.values).is_empty();
+    let mut others = catalog.files.texts().map(|(other, _)| other).filter(|other| *other != file);
+    others.any(|other| {
+        (is_only_a_part || release.names(other))
+            && catalog.may_be_values(other)
+            && possible_values(subject, release, other).iter().any(|values| release.equals(values))
+    })
+}
+
+impl ReleaseValues {
+    /// Whether a file is named after the release or its namespace.
+    fn names(&self, file: &str) -> bool {
+        is_named_after(file, &self.name) || is_named_after(file, &self.namespace)
+    }
+
+    fn has_a_key_of(&self, values: &Value) -> bool {
+        json::leaves(values).keys().any(|path| !json::get(&self.values, path).is_null())
+    }
+
+    /// Whether its name or namespace has a word that `other` has and `file` lacks.
+    fn hints_at(&self, other: &str, file: &str) -> bool {
+        let own = words(&self.name).chain(words(&self.namespace));
+        own.filter(|word| words(file).all(|one| one != *word)).any(|word| words(other).any(|one| one == word))
+    }
+
+    fn has_all_keys_of(&self, values: &Value) -> bool {
+        let keys = whole_keys(&self.values, values);
+        !keys.is_empty() && keys.iter().all(|path| has_key(&self.values, path))
+    }
+
+    /// Whether another file explains more of its values, and lacks none that only the edited file explains. A file
+    /// that lacks one may hold just the overrides.
+    fn fits_better(&self, other: &Value, reading: &Reading) -> bool {
+        let keys = whole_keys(&self.values, &reading.given);
+        let mut shared = keys.iter().filter(|path| !reading.overridden.contains(path));
+        let is_complete = shared.all(|path| !json::get(other, path).is_null());
+        is_complete && self.differing_keys(&keys, other).len() < reading.overridden.len()
+    }
+
+    fn differing_keys(&self, keys: &[JsonPath], values: &Value) -> Vec<JsonPath> {
+        let differing =
+            keys.iter().filter(|path| !json::is_same(json::get(values, path), json::get(&self.values, path)));
+        differing.cloned().collect()
+    }
+
+    fn equals(&self, values: &Value) -> bool {
+        let mut paths = json::differences(values, &self.values).into_iter();
+        paths.all(|path| json::is_same(json::get(values, &path), json::get(&self.values, &path)))
+    }
+}
+
+/// Unrelated services often have values of the same shape. Such a release runs other software, from a chart that
+/// this repository lacks. In our namespace, it must also have none of the file's values.
+fn is_of_other_repository(subject: Subject<'_>, other: &OtherRelease, Reading { given, overridden }: &Reading) -> bool {
+    let shares_no_value = overridden.len() == whole_keys(&other.values.values, given).len();
+    let is_elsewhere = other.values.namespace != subject.release_namespace();
+    let only_has_the_shape = shares_no_value || (is_elsewhere && overridden.len() > 1);
+
+    let is_other_software = !has_our_chart(subject, other) || overridden.iter().any(|path| is_image_name(path));
+    only_has_the_shape && is_other_software && local_chart(subject, &other.release).is_none()
+}
+
+/// Whether it runs in another namespace, from another chart that this repository lacks. Such charts share files too.
+fn is_stranger(subject: Subject<'_>, other: &OtherRelease) -> bool {
+    let is_elsewhere = other.values.namespace != subject.release_namespace();
+    is_elsewhere && !has_our_chart(subject, other) && local_chart(subject, &other.release).is_none()
+}
+
+fn has_our_chart(subject: Subject<'_>, other: &OtherRelease) -> bool {
+    subject.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release))
+}
+
+fn is_named_only_after_us(subject: Subject<'_>, other: &OtherRelease, file: &str) -> bool {
+    let has_only_our_name = is_named_after(file, subject.release_name()) && !is_named_after(file, &other.values.name);
+    has_only_our_name && !has_our_chart(subject, other)
+}
+
+fn local_chart(subject: Subject<'_>, release: &Value) -> Option<String> {
+    match subject.catalog.charts(|chart| chart["name"] == chart_name(release))[..] {
+        [directory] => Some(directory.to_owned()),
+        _ => None,
+    }
+}
+
+fn chart_name(release: &Value) -> &str {
+    string(&release["chart"]["metadata"]["name"])
+}
+
+/// `image`, `image.repository` or `image.name`, at any depth.
+fn is_image_name(path: &[Segment]) -> bool {
+    let image = json::key("image");
+    let names = [json::key("repository"), json::key("name")];
+    path.last() == Some(&image) || matches!(path, [.., parent, last] if *parent == image && names.contains(last))
+}
+
+fn is_named_after(file: &str, name: &str) -> bool {
+    let mut parts = file.split(['/', '.', '_']);
+    parts.any(|part| part.trim_start_matches("values-").trim_end_matches("-values") == name)
+}
+
+/// The keys of a file that a release must have. A request or limit may have been added since its last upgrade.
+fn expected_keys(installed: &Value, values: &Value) -> Vec<JsonPath> {
+    let keys = json::leaves(values).into_keys();
+    keys.filter(|path| json::resource_key(path).is_none() || !json::get(installed, path).is_null()).collect()
+}
+
+/// Like [`expected_keys`], with a list as one key.
+fn whole_keys(installed: &Value, values: &Value) -> Vec<JsonPath> {
+    let mut keys = expected_keys(installed, values).iter().map(|path| outside_lists(path).to_vec()).collect::<Vec<_>>();
+    keys.dedup();
+    keys
+}
+
+/// Helm replaces a list as a whole.
+fn outside_lists(path: &[Segment]) -> &[Segment] {
+    &path[..path.iter().take_while(|segment| matches!(segment, Segment::Key(_))).count()]
+}
+
+/// Also if the key, or one above it, was overridden with null.
+fn has_key(values: &Value, path: &[Segment]) -> bool {
+    match (values, path) {
+        (Value::Object(map), [Segment::Key(key), rest @ ..]) => {
+            map.get(key).is_some_and(|value| !value.is_object() || has_key(value, rest))
+        }
+        _ => path.is_empty(),
+    }
+}
+
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.split(['/', '.', '_', '-'])
+}
+
+fn contains(installed: &Value, values: &Value) -> bool {
+    let keys = expected_keys(installed, values);
+    !keys.is_empty() && keys.iter().all(|path| json::is_same(json::get(values, path), json::get(installed, path)))
+}
+
+fn values_at(values: &Value, paths: &BTreeSet<JsonPath>) -> Value {
+    let mut part = json!({});
+    for path in paths.iter().map(|path| outside_lists(path)) {
+        json::set(&mut part, path, json::get(values, path).clone());
+    }
+    part
+}

@@ -1,0 +1,90 @@
+//! Who else reads a file. Choosing the location of an edit, verifying it, and reading a branch all start from this list.
+//!
+//! | reader | found in |
+//! |---|---|
+//! | an Application or Flux Kustomization | `owners.rs` |
+//! | an overlay or a values file that no owner deploys, and a release in `.kapr.yaml` | `unowned.rs` |
+//! | a release of a helmfile | `helmfile.rs` |
+//! | an installed Helm release | `installed.rs` |
+//!
+//! The list renders no edit. `trial.rs` finds out which of the readers an edit changes. Scripts are in `consumers/`.
+
+mod helmfile;
+pub(crate) mod installed;
+mod owners;
+pub(crate) mod trial;
+mod unowned;
+
+use super::discovery::catalog::DeclaredOwner;
+use super::discovery::helmfile::Release;
+use super::discovery::subject::Subject;
+use super::files::Snapshot;
+use super::identify::Source;
+use super::live::OtherRelease;
+use super::render::build::{Build, HelmBuild};
+
+/// The readers of the files of one workload's source.
+#[derive(Clone, Copy)]
+pub(crate) struct Readers<'a> {
+    pub subject: Subject<'a>,
+    pub snapshot: Snapshot<'a>,
+    pub source: &'a Source,
+}
+
+pub(crate) struct Reader<'a> {
+    /// For messages.
+    pub name: String,
+    pub relation: Relation,
+    pub kind: ReaderKind<'a>,
+}
+
+/// How a reader relates to the workload's environment.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Relation {
+    /// It is that environment, a part of it, or meant to inherit its changes.
+    Same,
+    Other,
+    /// Probably nothing deploys it: a parked copy of a declaration, or an entry for an earlier cluster.
+    Unused,
+    /// The default environment of this helmfile, in which nothing is meant for it. Only a script may deploy it.
+    UnusedDefault(String),
+    /// A Helm release that may not read the file, or that may override an edit.
+    Possible,
+}
+
+pub(crate) enum ReaderKind<'a> {
+    Owner(&'a DeclaredOwner),
+    /// An owner that passes the chart to an Argo CD plugin, which kapr never runs.
+    Plugin(&'a DeclaredOwner),
+    /// An overlay, or a chart with another values file. Another repository may deploy it.
+    Unowned(Build),
+    /// A release in `.kapr.yaml`.
+    Declared(HelmBuild),
+    Helmfile(&'a Release),
+    Installed(&'a OtherRelease, installed::Reading),
+    /// The repository does not say what it renders, so every edit is taken to change it.
+    Undescribed,
+}
+
+impl Relation {
+    const fn other_if(is_other: bool) -> Self {
+        if is_other { Self::Other } else { Self::Same }
+    }
+}
+
+impl<'a> Readers<'a> {
+    pub(crate) fn of(self, file: &str) -> Vec<Reader<'a>> {
+        let mut all = unowned::declared(self, file);
+        all.extend(installed::releases(self, file));
+        all.extend(owners::behind_plugin(self, file));
+        all.extend(owners::declared(self, file));
+        all.extend(helmfile::releases(self, file));
+        all.extend(unowned::builds(self, file));
+        all
+    }
+
+    /// Those that are not the workload's own environment.
+    pub(crate) fn others_of(self, file: &str) -> impl Iterator<Item = Reader<'a>> {
+        self.of(file).into_iter().filter(|reader| reader.relation != Relation::Same)
+    }
+}

@@ -1,0 +1,165 @@
+//! The readers that no owner deploys: overlays, values files, and the releases in `.kapr.yaml`.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{Reader, ReaderKind, Readers, Relation};
+use crate::repository::config::RepositoryConfig;
+use crate::repository::consumers::stages::{is_sibling_stage, stages, words};
+use crate::repository::discovery::declaration::own_layer;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::{child, default_values, is_kustomization};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
+use crate::repository::saved::{is_cluster, is_release};
+
+/// A path with one of these words is named like an environment's values.
+const ENVIRONMENT_WORDS: [&str; 11] = [
+    "values",
+    "env",
+    "envs",
+    "environment",
+    "environments",
+    "cluster",
+    "clusters",
+    "region",
+    "regions",
+    "site",
+    "sites",
+];
+
+/// The other releases in `.kapr.yaml`, and those that may be missing from it.
+pub(super) fn declared<'a>(Readers { subject, snapshot, source }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+    let Build::Helm(own) = &source.resolved.leaf else { return Vec::new() };
+
+    let mut readers = Vec::new();
+    for entry in RepositoryConfig::of(snapshot).unwrap_or_default().releases {
+        // One file alone does not say which keys its release reads.
+        let is_only_file = entry.chart.is_none() && entry.values_files.len() == 1;
+        let has_own_name = entry.name == own.release_name;
+        let helm = HelmBuild {
+            chart: entry.declared().chart_source().or(has_own_name.then(|| own.chart.clone())).unwrap_or_default(),
+            release_name: entry.name.clone(),
+            namespace: entry.namespace.clone().unwrap_or_else(|| own.namespace.clone()),
+            files: entry.values_files.clone(),
+            ..HelmBuild::default()
+        };
+        let is_input = subject.catalog.inputs(&Build::Helm(helm.clone())).files.contains(file);
+        if is_only_file && !has_own_name || !is_input && !helm.files.iter().any(|layer| layer == file) {
+            continue;
+        }
+
+        let is_elsewhere = subject.live.knows_cluster() && !is_cluster(subject, entry.cluster.as_ref());
+        let relation = match is_release(subject, &entry) {
+            true if !is_elsewhere => Relation::Same,
+            true if is_only_file => Relation::Unused,
+            _ => Relation::Other,
+        };
+        readers.push(Reader { name: entry.label(), relation, kind: ReaderKind::Declared(helm) });
+    }
+
+    // Only the last file is known to be this environment's.
+    if source.naming.declares(own) && own_layer(subject, snapshot, &source.naming, own).is_some_and(|last| last != file)
+    {
+        let name = "any other environment that reads it".to_owned();
+        readers.push(Reader { name, relation: Relation::Other, kind: ReaderKind::Undescribed });
+    }
+    readers
+}
+
+/// The overlays and Helm releases that read `file` and have no owner here.
+pub(super) fn builds<'a>(readers: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+    let catalog = readers.subject.catalog;
+    let resolved = &readers.source.resolved;
+    let is_own_stage = is_sibling_stage(file, &resolved.leaf.label()) && is_kustomization(file);
+
+    let mut all = Vec::new();
+    for overlay in catalog.readers(file).chain(is_own_stage.then_some(file)) {
+        let mut owned = catalog.owners.iter().flat_map(|owner| &owner.inputs);
+        let is_other =
+            !is_part_of_source(readers, overlay) && !owned.any(|inputs| inputs.kustomizations.contains(overlay));
+        all.push((Build::of_file(overlay), Relation::other_if(is_other)));
+    }
+    for build in resolved.builds() {
+        let Build::Helm(helm) = build else { continue };
+        all.extend(releases(readers, helm, file).into_iter().map(|build| (build, Relation::Other)));
+    }
+    all.into_iter()
+        .map(|(build, relation)| Reader { name: build.label(), relation, kind: ReaderKind::Unowned(build) })
+        .collect()
+}
+
+fn is_part_of_source(Readers { subject, source, .. }: Readers<'_>, overlay: &str) -> bool {
+    let included = &subject.catalog.inputs(&Build::of_file(overlay)).kustomizations;
+    source.resolved.builds().any(|build| {
+        let label = build.label();
+        // Staging may build on a production that another repository deploys.
+        let is_base =
+            subject.catalog.inputs(build).kustomizations.contains(overlay) && !is_sibling_stage(overlay, &label);
+        // If the environments are known, an undeployed overlay of our kustomization is meant to inherit its changes.
+        let inherits = !source.pipeline.hops.is_empty() && included.contains(&label);
+        is_base || inherits
+    })
+}
+
+/// Other releases of a chart that would read `file`: as the chart's defaults or a template, as a lower layer, or
+/// through a symbolic link.
+fn releases(readers: Readers<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
+    let Readers { subject: subject @ Subject { catalog, .. }, snapshot, source } = readers;
+    let files = snapshot.files;
+    let has_owner = !source.pipeline.hops.is_empty();
+    let mut other_values = BTreeSet::new();
+    if helm.files.iter().any(|values| files.resolve(values) == file) {
+        other_values.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
+    }
+    if let ChartSource::Local(chart) = &helm.chart
+        && (files.resolve(&default_values(chart)) == file || file.starts_with(&child(chart, "templates/")))
+    {
+        other_values.extend(values_variants(files, chart));
+        let in_chart = catalog.values_in_chart(chart).into_iter();
+        other_values.extend(in_chart.filter(|values| may_be_environment(readers, helm, values)));
+        if !has_owner {
+            other_values.extend(catalog.values_outside_chart(chart));
+        }
+    }
+    other_values.retain(|values| !catalog.helmfiles.inputs.contains(*values));
+    let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
+    for build in source.resolved.builds().chain(declared) {
+        if let Build::Helm(declared) = build {
+            other_values.retain(|values| !declared.files.iter().any(|layer| layer == values));
+        }
+    }
+    let build = |layers: &[&str]| {
+        let (chart, release, namespace) = (helm.chart.clone(), helm.release_name.clone(), helm.namespace.clone());
+        let files = layers.iter().map(|layer| (*layer).to_owned()).collect();
+        Build::Helm(HelmBuild { chart, release_name: release, namespace, files, ..HelmBuild::default() })
+    };
+    let mut builds = other_values.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
+    if !has_owner && helm.uses_release_values && own_layer(subject, snapshot, &source.naming, helm) == Some(file) {
+        let upper =
+            catalog.values_on_top_of(file).into_iter().filter(|values| !catalog.helmfiles.inputs.contains(*values));
+        let upper = upper.filter(|values| may_be_environment(readers, helm, values));
+        let own = helm.files.iter().map(String::as_str).collect::<Vec<_>>();
+        builds
+            .extend(upper.filter(|values| !own.contains(values)).map(|values| build(&[&own[..], &[values]].concat())));
+    }
+    builds
+}
+
+/// A file that sets no key of the chart, such as an example of the application's configuration, is no environment
+/// unless its name or another file says so.
+fn may_be_environment(Readers { subject, snapshot, .. }: Readers<'_>, helm: &HelmBuild, file: &str) -> bool {
+    let Subject { catalog, live, .. } = subject;
+    let is_named_so =
+        stages(file).next().is_some() || words(file).iter().any(|word| ENVIRONMENT_WORDS.contains(&word.as_str()));
+    let declared = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
+    let is_declared = declared.iter().flat_map(|entry| &entry.values_files).any(|layer| layer == file);
+    if is_named_so || is_declared {
+        return true;
+    }
+
+    let documents = snapshot.cached_documents(file);
+    let keys = documents.iter().filter_map(Value::as_object).flat_map(|fields| fields.keys()).collect::<Vec<_>>();
+    let Ok(unpacked) = catalog.renderer.chart(snapshot, &helm.chart, live.release.as_ref()) else { return true };
+    keys.is_empty() || keys.iter().any(|key| unpacked.chart.has_key(key)) || catalog.is_named_by_script(file)
+}
