@@ -9,12 +9,11 @@ use super::edit::owner_patches::missing_setup;
 use super::error::{Absence, PlacementError};
 use super::files::Snapshot;
 use super::identify::question::Question;
-use super::identify::{Sought, identify, question::helmfile_values_files, question::question_after};
+use super::identify::{Scope, Sought, identify, question::helmfile_values_files, question::question_after};
 use super::live::LiveSource;
 use super::saved::{is_cluster, is_release, named_source, release_identity};
 use super::{Naming, Placement, PlacementOptions, Repository, json};
 
-use super::discovery::lookup::Lookup;
 use super::edit::templates::ignores_values;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -68,12 +67,7 @@ impl Repository {
             }
             PlacementError::Shared { .. } | PlacementError::Generated { .. } => {
                 let source = identify(sought, snapshot, naming).ok();
-                source.and_then(|source| {
-                    missing_setup(
-                        &Lookup { subject, snapshot, desired, source: &source, options, forecast: None },
-                        &source,
-                    )
-                })
+                source.and_then(|source| missing_setup(Scope { subject, snapshot, source: &source }))
             }
             PlacementError::NoEffect { is_hard_coded: true, .. } if !subject.local_charts().is_empty() => {
                 Some(TEMPLATE_SETUP.to_owned())
@@ -115,18 +109,17 @@ fn own_values_file_setup(subject: Subject<'_>, naming: &Naming, shared: &str) ->
 
 /// The error to report in place of one whose declaration could not help, because no value reaches the resources.
 pub(super) fn unless_hard_coded(sought: Sought<'_>, snapshot: Snapshot<'_>, error: PlacementError) -> PlacementError {
+    let Sought { subject, desired, .. } = sought;
     let is_about_values = matches!(
         error,
         PlacementError::SplitValues { .. } | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
     );
-    let (Some(release), Some(container), true) =
-        (&sought.subject.live.release, sought.desired.keys().next(), is_about_values)
-    else {
+    let (Some(release), Some(container), true) = (&subject.live.release, desired.keys().next(), is_about_values) else {
         return error;
     };
-    let [chart] = sought.subject.local_charts()[..] else { return error };
+    let [chart] = subject.local_charts()[..] else { return error };
 
-    if !ignores_values(sought.subject, snapshot, sought.desired, chart, &release["config"]) {
+    if !ignores_values(subject, snapshot, desired, chart, &release["config"]) {
         return error;
     }
     let origin = format!("chart {}", json::string(&release["chart"]["metadata"]["name"]));

@@ -10,12 +10,11 @@ use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use super::discovery::lookup::Lookup;
 use super::discovery::pipeline::{ParentStage, narrow};
 use super::edit::forecast::{EditForecast, Verdict};
 use super::edit::search::place;
 use super::files::{Edits, Snapshot};
-use super::identify::{Sought, Source, identify, with_source};
+use super::identify::{Scope, Sought, Source, identify, with_source};
 use super::live::LiveSource;
 use super::render::build::Build;
 use super::saved::named_source;
@@ -146,9 +145,9 @@ impl Repository {
         options: &PlacementOptions,
         on_done: &impl Fn(),
     ) -> Option<PredictedRender> {
-        let sought @ Sought { subject, desired, .. } = self.sought(requests[0]);
+        let sought @ Sought { subject, .. } = self.sought(requests[0]);
         let selected = identify(sought, self.snapshot(), &options.naming).ok()?;
-        let first = Lookup { subject, snapshot: self.snapshot(), desired, source: &selected, options, forecast: None };
+        let first = Scope { subject, snapshot: self.snapshot(), source: &selected };
         let is_chart = matches!(selected.resolved.leaf, Build::Helm(_));
         if !is_chart && self.kustomization(requests[0], options).is_none() {
             return None;
@@ -159,7 +158,7 @@ impl Repository {
         let is_kustomized =
             |stage: &ParentStage| matches!(&stage.build, Build::Manifests(own) if own.needs_kustomize());
         if containers == 1 && is_chart && selected.resolved.parents.iter().any(is_kustomized) {
-            Probe::of(&first, &selected);
+            Probe::of(first);
             return None;
         }
 
@@ -172,7 +171,7 @@ impl Repository {
             }
         };
         if containers > 1
-            && let Some(mut forecast) = EditForecast::of(&first, &selected)
+            && let Some(mut forecast) = EditForecast::of(first)
         {
             let mut verdict = Verdict::Corrected;
             while verdict == Verdict::Corrected {
@@ -212,7 +211,7 @@ impl Repository {
                 let resolved = source.pipeline.resolve(&self.catalog, snapshot);
                 let source =
                     &Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() };
-                place(Lookup { subject, snapshot, desired, source, options, forecast }, &self.consumers)
+                place(Scope { subject, snapshot, source }, desired, options, forecast, &self.consumers)
             });
             edits.extend(placement.map(|placement| placement.files).unwrap_or_default());
             on_done();

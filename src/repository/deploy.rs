@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::discovery::lookup::Lookup;
 use super::files::{folder, is_gotmpl, is_kustomization};
-use super::identify::Source;
+use super::identify::{Scope, Source};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -65,25 +64,22 @@ impl DeployMethod {
     }
 
     /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
-    pub(super) fn of(lookup: &Lookup<'_>, selected: &Source, leaf: &Build) -> Self {
-        let live = lookup.subject.live;
+    pub(super) fn of(scope: Scope<'_>, leaf: &Build) -> Self {
+        let Scope { subject, source, .. } = scope;
+        let live = subject.live;
         if ManagedBy::of(&live.workload["metadata"]).is_some_and(ManagedBy::syncs_git) {
             // Use the first Argo CD or Flux object that names revisions: those in the cluster, then those declared in
             // the repository, innermost first.
-            let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
-            let mut revisions = live
-                .owners
-                .iter()
-                .chain(declared)
-                .map(|owner| lookup.subject.catalog.source_resolver.synced_revisions(owner));
+            let declared = source.resolved.parents.iter().rev().map(|stage| &stage.owner);
+            let mut revisions =
+                live.owners.iter().chain(declared).map(|owner| subject.catalog.source_resolver.synced_revisions(owner));
             return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
         }
         // kubectl and helm would omit the patches and substitutions of the Argo CD or Flux object.
-        if !selected.resolved.parents.is_empty() {
+        if !source.resolved.parents.is_empty() {
             return Self::Unknown;
         }
-        if let Some(image) = selected.rendered.as_ref().and_then(|rendered| OtherImage::find(rendered, &live.workload))
-        {
+        if let Some(image) = source.rendered.as_ref().and_then(|rendered| OtherImage::find(rendered, &live.workload)) {
             return Self::SetsImage(image);
         }
         match (leaf, live.release_name()) {
@@ -91,7 +87,7 @@ impl DeployMethod {
                 let entry = manifests.entries[0].as_str();
                 let is_kustomization = is_kustomization(entry);
                 let path = if is_kustomization { folder(entry) } else { entry }.to_owned();
-                let needs_namespace = selected.rendered.as_ref().and_then(json::namespace).is_none();
+                let needs_namespace = source.rendered.as_ref().and_then(json::namespace).is_none();
                 Self::KubectlApply { path, is_kustomization, needs_namespace }
             }
             // Only Helmfile can evaluate its layers and templated values files.
@@ -100,7 +96,7 @@ impl DeployMethod {
             {
                 Self::HelmUpgrade {
                     release: release.to_owned(),
-                    namespace: live.release_namespace().unwrap_or(&lookup.subject.workload.namespace).to_owned(),
+                    namespace: live.release_namespace().unwrap_or(&subject.workload.namespace).to_owned(),
                     chart: chart.clone(),
                     values_files: files.clone(),
                 }
@@ -112,9 +108,9 @@ impl DeployMethod {
 
 /// The longest health check of the Flux Kustomizations whose declaration is among the `changed` files. Flux may sync the
 /// merge with the old spec first. That check then waits for the held workload, and the new spec waits for the check.
-pub(super) fn health_check(lookup: &Lookup<'_>, selected: &Source, changed: &BTreeSet<String>) -> Option<Duration> {
-    let stages = selected.resolved.parents.iter();
-    let declared = stages.filter(|stage| !lookup.subject.catalog.inputs(&stage.build).files.is_disjoint(changed));
+pub(super) fn health_check(scope: Scope<'_>, changed: &BTreeSet<String>) -> Option<Duration> {
+    let stages = scope.source.resolved.parents.iter();
+    let declared = stages.filter(|stage| !scope.subject.catalog.inputs(&stage.build).files.is_disjoint(changed));
     declared.filter_map(|stage| health_check_timeout(&stage.owner)).max()
 }
 

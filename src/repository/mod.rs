@@ -6,7 +6,7 @@
 //!
 //! Every chart goes through `render/unpack.rs`, whatever its source, and `render/stored.rs` completes that of a
 //! release. `ahead.rs` fills the cache of renders on all cores, and its predictions are confirmed before anything is
-//! committed. `Lookup::resources_path` says where an object has a container's resources: in its pod template, or in the
+//! committed. `Subject::resources_path` says where an object has a container's resources: in its pod template, or in the
 //! block of a custom resource that `operated.rs` finds.
 
 use std::collections::BTreeSet;
@@ -55,7 +55,6 @@ pub(crate) use self::config::CONFIG_FILE;
 use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 pub use self::discovery::declaration::{Declaration, DeclaredRelease};
-use self::discovery::lookup::Lookup;
 pub(crate) use self::discovery::owner::application_sources;
 pub(crate) use self::doubt::{Doubt, Doubts, plugin_note};
 pub(crate) use self::edit::search::Placement;
@@ -64,7 +63,7 @@ pub use self::edit::take_out::TakeOut;
 use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
 pub use self::identify::question::Question;
-use self::identify::{Sought, identify, select_among, with_source};
+use self::identify::{Scope, Sought, identify, select_among, with_source};
 use self::live::{LiveSource, ReleaseValues};
 use self::memo::Memo;
 pub use self::naming::{NamedBy, Naming};
@@ -279,14 +278,13 @@ impl Repository {
         let snapshot = self.snapshot();
         let place_after = |snapshot: Snapshot<'_>, desired: &ContainerResources| {
             with_source(Sought { desired, ..sought }, snapshot, naming, |source| {
-                place(Lookup { subject, snapshot, desired, source, options, forecast: None }, &self.consumers)
+                place(Scope { subject, snapshot, source }, desired, options, None, &self.consumers)
             })
         };
         let Some(take_out) = &options.take_out else { return place_after(snapshot, desired) };
 
         let source = &identify(sought, snapshot, naming)?;
-        let lookup = Lookup { subject, snapshot, desired, source, options, forecast: None };
-        edit::take_out::then_place(lookup, source, take_out, place_after)
+        edit::take_out::then_place(Scope { subject, snapshot, source }, desired, take_out, place_after)
     }
 
     /// Checks the `actual` contents of files after a git hook against the `planned` ones, which must include the same
@@ -302,20 +300,16 @@ impl Repository {
         let Some(source) = &placement.source else { return Ok(()) };
         let mut edits = self.edits.clone();
         edits.extend(planned);
-        let options = PlacementOptions::default();
         let snapshot = Snapshot { files: &self.catalog.files, edits: &edits };
         let changed = edit::hooks::changed_files(snapshot, actual);
         if changed.is_empty() {
             return Ok(());
         }
 
-        let Sought { subject, desired, .. } =
-            Sought { subject: self.subject(workload, live), desired: &placement.current, accepts_twins: false };
-        let sought = Sought { subject, desired, accepts_twins: false };
-        let source = &select_among(sought, snapshot, &Naming::default(), vec![source.clone()])
-            .map_err(|error| error.to_string())?;
-        let lookup = Lookup { subject, snapshot, desired, source, options: &options, forecast: None };
-        edit::hooks::verify(lookup, source, &changed)
+        let subject = self.subject(workload, live);
+        let sought = Sought { subject, desired: &placement.current, accepts_twins: false };
+        let source = select_among(sought, snapshot, &Naming::default(), vec![source.clone()]);
+        edit::hooks::verify(Scope { subject, snapshot, source: &source.map_err(|error| error.to_string())? }, &changed)
     }
 
     /// Makes later placements build on these file contents.

@@ -186,15 +186,16 @@ pub(super) fn config_with_flags(
     naming: &Naming,
     source: &Pipeline,
 ) -> Result<Option<String>, PlacementError> {
+    let subject = sought.subject;
     let earlier = RepositoryConfig::of(snapshot)?;
     let mut config = earlier.clone();
-    let key = ChartEntry::key(sought.subject.workload, sought.subject.live);
+    let key = ChartEntry::key(subject.workload, subject.live);
 
-    let release = entry_for(sought.subject, snapshot, naming, source, &earlier);
+    let release = entry_for(subject, snapshot, naming, source, &earlier);
     if let Some(release) = &release {
         let own = earlier.find_entry(&key).filter(|own| own.cluster.is_some());
         config.charts.retain(|entry| Some(entry) != own || release.values_files.contains(&entry.values_file));
-        let known = release_entry(sought.subject, &earlier);
+        let known = release_entry(subject, &earlier);
         if !known.is_some_and(|known| known.chart == release.chart && known.values_files == release.values_files) {
             config.releases.retain(|entry| Some(entry) != known || entry.cluster.is_none());
             config.releases.retain(|entry| !entry.is_for_same_release(release));
@@ -210,7 +211,7 @@ pub(super) fn config_with_flags(
         }
     }
     if let Some(environment) = naming.declared_environment().filter(|_| source.root.helmfile().is_some()) {
-        set_environment(sought.subject, snapshot, &mut config, environment)?;
+        set_environment(subject, snapshot, &mut config, environment)?;
     }
 
     if let Some(entry) = overlay_entry(sought, snapshot, naming, source) {
@@ -218,7 +219,7 @@ pub(super) fn config_with_flags(
         config.overlays.push(entry);
     }
 
-    let layout = sought.subject.catalog.layout_near(naming.values_file.as_deref().unwrap_or(CONFIG_FILE));
+    let layout = subject.catalog.layout_near(naming.values_file.as_deref().unwrap_or(CONFIG_FILE));
     if config == earlier {
         return Ok(None);
     }

@@ -7,16 +7,16 @@ use serde_json::Value;
 use super::{Content, Rendition};
 use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{Segment, dotted};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::edit::target::Target;
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json;
 use crate::repository::render::build::{Build, HelmBuild};
 
 /// A chart of which only the values are known. They show a change only where it is clear whose resources they set.
 pub(super) struct UnrenderedChart<'a> {
-    pub lookup: Lookup<'a>,
-    pub selected: &'a Source,
+    pub scope: Scope<'a>,
+    /// The live values of all containers.
+    pub desired: &'a ContainerResources,
     pub helm: &'a HelmBuild,
     pub values: &'a Value,
 }
@@ -24,9 +24,9 @@ pub(super) struct UnrenderedChart<'a> {
 impl UnrenderedChart<'_> {
     /// The error says what cannot be told from the values.
     pub(super) fn targets(&self, earlier: Option<&Rendition>) -> Result<BTreeMap<String, Target>, String> {
-        let names = self.lookup.desired.keys();
+        let names = self.desired.keys();
         let Some(Rendition { content: Content::ChartValues { values: before, targets }, leaf, .. }) = earlier else {
-            return Ok(names.filter_map(|name| Some((name.clone(), self.find(name, self.lookup.desired)?))).collect());
+            return Ok(names.filter_map(|name| Some((name.clone(), self.find(name, self.desired)?))).collect());
         };
         if !matches!(leaf, Build::Helm(helm) if helm.has_chart_of(self.helm)) {
             return Err("another version of the chart may have other defaults".to_owned());
@@ -34,7 +34,7 @@ impl UnrenderedChart<'_> {
         let mut changed = json::differences(before, self.values);
         changed.retain(|path| is_about_resources(path));
         // A subchart sees only these values.
-        if let Some(subchart) = self.lookup.subject.live.subchart() {
+        if let Some(subchart) = self.scope.subject.live.subchart() {
             changed.retain(|path| [subchart, "global"].iter().any(|scope| path.starts_with(&[json::key(scope)])));
         }
 
@@ -47,7 +47,7 @@ impl UnrenderedChart<'_> {
             if is_own && json::get(self.values, path).is_null() {
                 return Err(format!("the chart's default for {} is unknown", dotted(path)));
             }
-            if !is_own && targets.len() < self.lookup.desired.len() {
+            if !is_own && targets.len() < self.desired.len() {
                 return Err(format!("{} may belong to another container or workload", dotted(path)));
             }
         }
@@ -55,12 +55,12 @@ impl UnrenderedChart<'_> {
     }
 
     fn find(&self, container: &str, desired: &ContainerResources) -> Option<Target> {
-        Target::find(&Lookup { desired, ..self.lookup }, self.selected, self.values, container, None).ok()
+        Target::find(self.scope, desired, self.values, container, None).ok()
     }
 
     /// The block around a changed quantity, if `commit` would choose it for the workload's only container.
     fn new_block(&self, container: &str, quantity: &[Segment]) -> Option<Target> {
-        if self.lookup.desired.len() != 1 {
+        if self.desired.len() != 1 {
             return None;
         }
         let block = json::get(self.values, quantity.get(..quantity.len().checked_sub(2)?)?);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::repository::deploy::{DeployMethod, health_check};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::edit::order::is_unsynced;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, string};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -20,29 +20,18 @@ pub(crate) struct Delivery {
 impl CommitFiles {
     /// `changed`: the files that the branch changes.
     pub(crate) fn delivery(&self, query: &SourceQuery, rendition: &Rendition, changed: &BTreeSet<String>) -> Delivery {
-        let live_values = query.live_values();
-        let lookup = Lookup {
-            subject: self.subject(query),
-            snapshot: self.snapshot(),
-            desired: &live_values,
-            source: &rendition.source,
-            options: &query.options,
-            forecast: None,
-        };
+        let scope = Scope { subject: self.subject(query), snapshot: self.snapshot(), source: &rendition.source };
         let source = &rendition.source;
 
         let inputs = source.resolved.builds().map(|build| self.catalog.inputs(build)).collect::<Vec<_>>();
         let own = changed.iter().filter(|file| inputs.iter().any(|inputs| inputs.files.contains(*file)));
-        let are_unsynced = own.map(|file| is_unsynced(&lookup, source, file)).collect::<Vec<_>>();
+        let are_unsynced = own.map(|file| is_unsynced(scope, file)).collect::<Vec<_>>();
         let needs_only_apply =
             !are_unsynced.is_empty() && !are_unsynced.contains(&false) && !query.live.owners.is_empty();
 
-        let method = if needs_only_apply {
-            DeployMethod::of_owner(source)
-        } else {
-            DeployMethod::of(&lookup, source, &rendition.leaf)
-        };
-        Delivery { method, health_check: health_check(&lookup, source, changed) }
+        let method =
+            if needs_only_apply { DeployMethod::of_owner(source) } else { DeployMethod::of(scope, &rendition.leaf) };
+        Delivery { method, health_check: health_check(scope, changed) }
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::ContainerResources;
 use crate::repository::consumers::Consumers;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubts, plugin_note};
 use crate::repository::edit::doubts::{Change, about_change, about_rendering};
 use crate::repository::files::{Edits, Snapshot};
+use crate::repository::identify::Scope;
 use crate::repository::json;
 
 /// The merge base of a branch.
@@ -39,18 +39,11 @@ impl CommitFiles {
         }
 
         let snapshot = Snapshot { edits: &before.files, ..self.snapshot() };
-        let lookup = Lookup {
-            subject: self.subject(query),
-            snapshot,
-            desired: &head.values,
-            source: &head.source,
-            options: &query.options,
-            forecast: None,
-        };
+        let scope = Scope { subject: self.subject(query), snapshot, source: &head.source };
         let files = before.files.keys().filter(|file| before.with_resources.contains(*file)).cloned().collect();
 
-        let change = Change { source: &head.source, output: &head.output, files: &files, replaced: &replaced };
-        about_change(lookup, &change, self.consumers.get_or_init(|| Consumers::read(&self.catalog)))
+        let change = Change { values: &head.values, output: &head.output, files: &files, replaced: &replaced };
+        about_change(scope, &change, self.consumers.get_or_init(|| Consumers::read(&self.catalog)))
     }
 
     /// The parts of a source that kapr has not read or run.

@@ -9,6 +9,7 @@ use super::{CommitFiles, Rendition, SourceQuery};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::narrow;
+use crate::repository::identify::Scope;
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::readers::{ReaderKind, Readers};
 use crate::repository::render::Output;
@@ -82,15 +83,15 @@ impl CommitFiles {
         }
         let shared = inputs.intersection(changed).map(String::as_str).collect::<BTreeSet<_>>();
 
-        let readers = Readers { subject: self.subject(query), snapshot: self.snapshot(), source: &source.source };
+        let scope = Scope { subject: self.subject(query), snapshot: self.snapshot(), source: &source.source };
         let mut owners = Vec::new();
         let mut roots = BTreeSet::new();
         for file in &shared {
-            for reader in readers.of(file) {
+            for reader in Readers::of(scope, file).0 {
                 match reader.kind {
                     ReaderKind::Owner(owner) if owner.leaf_reads(file) => owners.push(owner),
                     ReaderKind::Unowned(_) if self.catalog.roots(file).contains(&reader.name) => {
-                        drop(roots.insert(reader.name))
+                        roots.extend([reader.name])
                     }
                     _ => {}
                 }

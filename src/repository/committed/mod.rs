@@ -40,9 +40,9 @@ use super::discovery::pipeline::{Pipeline, narrow};
 use super::edit::target::Target;
 use super::error::PlacementError;
 use super::files::{Edits, Files, Snapshot, is_gotmpl};
-use super::identify::Sought;
 pub(crate) use super::identify::footprint::Footprint;
 use super::identify::footprint::{declared_owners, footprint, ownerless_candidates};
+use super::identify::{Scope, Sought};
 use super::json::{self, JsonPath, string};
 use super::live::{LiveSource, OwnerKind};
 use super::render::build::Build;
@@ -55,7 +55,6 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::identify::{Source, follow, identify, select_among};
 
@@ -286,10 +285,9 @@ impl CommitFiles {
         if self.has_uncertain_default(subject.live, &selected) {
             return Err(unreadable("the cluster may override the default of a variable in its resources".to_owned()));
         }
-        let release = subject.live.release.as_ref();
         self.catalog.renderer.take_transient_failure();
         let leaf = narrow(&self.catalog, &selected.resolved.leaf, &subject.definitions());
-        let output = self.catalog.renderer.render(snapshot, &leaf, release);
+        let output = subject.render(snapshot, &leaf);
         if let Some(reason) = self.catalog.renderer.take_transient_failure() {
             return Err(unreadable(reason));
         }
@@ -307,16 +305,13 @@ impl CommitFiles {
                 None => Content::Rendered(workload.clone()),
             },
             (None, Build::Helm(helm)) => {
-                let values = self.catalog.renderer.effective_values(snapshot, helm, release);
-                let lookup = Lookup {
-                    subject,
-                    snapshot,
+                let values = subject.effective_values(snapshot, helm);
+                let chart = UnrenderedChart {
+                    scope: Scope { subject, snapshot, source: &selected },
                     desired,
-                    source: &selected,
-                    options: &PlacementOptions::default(),
-                    forecast: None,
+                    helm,
+                    values: &values,
                 };
-                let chart = UnrenderedChart { lookup, selected: &selected, helm, values: &values };
                 let explain = |problem| format!("{}, and {problem}", incomplete_reason.as_deref().unwrap_or_default());
                 let targets = chart.targets(earlier).map_err(explain).map_err(unreadable)?;
                 Content::ChartValues { values, targets }

@@ -15,9 +15,8 @@ use super::kind::Kind;
 use super::stages::{PRODUCTION, stages, stages_of_title};
 use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
 use crate::manifest::path::json_documents;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::base_name;
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
@@ -51,28 +50,26 @@ pub(super) struct Destination {
 
 impl Destination {
     /// Where the workload runs. Without a sign of its environment, it is assumed to be in production.
-    pub(super) fn own(lookup: &Lookup<'_>, selected: &Source, file: &str) -> Self {
-        let (live, namespace) = (lookup.subject.live, &lookup.subject.workload.namespace);
+    pub(super) fn own(scope: Scope<'_>, file: &str) -> Self {
+        let Scope { subject, source, .. } = scope;
+        let (live, namespace) = (subject.live, &subject.workload.namespace);
         let names = [
             namespace,
             file,
-            &lookup.subject.workload.name,
-            &selected.pipeline.label(),
+            &subject.workload.name,
+            &source.pipeline.label(),
             live.context.as_deref().unwrap_or_default(),
         ];
         let mut stages = names.iter().flat_map(|name| stages(name)).collect::<BTreeSet<_>>();
         if stages.is_empty() {
             stages.insert(PRODUCTION);
         }
-        let is_helm = matches!(selected.resolved.leaf, Build::Helm(_));
+        let is_helm = matches!(source.resolved.leaf, Build::Helm(_));
         // A flag does not change the namespace of a manifest that has one.
-        let has_namespace = !is_helm && selected.rendered.as_ref().and_then(json::namespace).is_some();
+        let has_namespace = !is_helm && source.rendered.as_ref().and_then(json::namespace).is_some();
         // The manifest of an owner is not applied in the workload's namespace.
-        let declares_owner = selected
-            .resolved
-            .parents
-            .iter()
-            .any(|stage| lookup.subject.catalog.inputs(&stage.build).files.contains(file));
+        let declares_owner =
+            source.resolved.parents.iter().any(|stage| subject.catalog.inputs(&stage.build).files.contains(file));
         let is_pinned = has_namespace || declares_owner;
         Self {
             namespace: (!is_pinned).then(|| live.release_namespace().unwrap_or(namespace).to_owned()),

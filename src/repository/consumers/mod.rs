@@ -35,12 +35,11 @@ use self::statement::{PARAMETER, Statement, Text, VARIABLE};
 use super::discovery::catalog::Catalog;
 use super::discovery::helmfile::DEFAULT_ENVIRONMENT;
 use super::files::{ancestors, base_name, folder};
+use super::identify::Scope;
 use super::identify::installed::are_installed;
 
 use super::render::build::{Build, ChartSource, HelmBuild};
 use super::render::helm::user_values;
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::identify::Source;
 
 /// What a consumer appears to do with the edited file, least serious first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -101,19 +100,13 @@ impl Consumers {
     }
 
     /// The consumers of `file`, each with its most serious use. `differs` tells what the edit does to a build.
-    pub(crate) fn of(
-        &self,
-        lookup: &Lookup<'_>,
-        selected: &Source,
-        file: &str,
-        differs: &dyn Fn(&Build) -> EditReach,
-    ) -> Vec<Consumer> {
-        let edited = EditedFile::new(lookup, selected, file, differs);
+    pub(crate) fn of(&self, scope: Scope<'_>, file: &str, differs: &dyn Fn(&Build) -> EditReach) -> Vec<Consumer> {
+        let edited = EditedFile::new(scope, file, differs);
         let names = edited.names();
         let mut uses = Vec::new();
         // The text of a helmfile has only what is not rendered.
         let is_rendered = |file: &String| {
-            edited.own_inputs.contains(file) && !lookup.subject.catalog.helmfiles.state_files.contains(file)
+            edited.own_inputs.contains(file) && !scope.subject.catalog.helmfiles.state_files.contains(file)
         };
         for text in self.texts.iter().filter(|text| text.file != file && !is_rendered(&text.file)) {
             for statement in text.statements(&names) {
@@ -167,8 +160,7 @@ enum Route {
 }
 
 struct EditedFile<'a> {
-    lookup: &'a Lookup<'a>,
-    selected: &'a Source,
+    scope: Scope<'a>,
     differs: &'a dyn Fn(&Build) -> EditReach,
     routes: Vec<(String, Route)>,
     /// The files that this workload is rendered from.
@@ -177,8 +169,8 @@ struct EditedFile<'a> {
 }
 
 impl<'a> EditedFile<'a> {
-    fn new(lookup: &'a Lookup<'a>, selected: &'a Source, file: &str, differs: &'a dyn Fn(&Build) -> EditReach) -> Self {
-        let (catalog, files) = (lookup.subject.catalog, lookup.snapshot.files);
+    fn new(scope: Scope<'a>, file: &str, differs: &'a dyn Fn(&Build) -> EditReach) -> Self {
+        let (catalog, files) = (scope.subject.catalog, scope.snapshot.files);
         let mut routes = vec![(file.to_owned(), Route::File)];
         routes.extend(files.links_to(file).into_iter().map(|link| (link.to_owned(), Route::File)));
         let own_kustomization = files.kustomization(folder(file)).filter(|kustomization| kustomization == file);
@@ -192,18 +184,17 @@ impl<'a> EditedFile<'a> {
             routes.push((folder(file).to_owned(), Route::Directory));
         }
         routes.extend(ancestors(file).chain([""]).skip(1).map(|directory| (directory.to_owned(), Route::Ancestor)));
-        let inputs = selected.resolved.builds().flat_map(|build| catalog.inputs(build).ordered.clone());
+        let inputs = scope.source.resolved.builds().flat_map(|build| catalog.inputs(build).ordered.clone());
         // A chart's directory may also hold the scripts that deploy it.
-        let has_chart = selected.resolved.builds().any(|build| matches!(build, Build::Helm(_)));
+        let has_chart = scope.source.resolved.builds().any(|build| matches!(build, Build::Helm(_)));
         let is_modelled = |input: &String| {
             !has_chart
                 || base_name(input) == "Chart.yaml"
                 || files.chart_of(input).is_none()
                 || catalog.helmfiles.inputs.contains(input)
         };
-        let (own_inputs, own_destination) =
-            (inputs.filter(is_modelled).collect(), Destination::own(lookup, selected, file));
-        Self { lookup, selected, differs, routes, own_inputs, own_destination }
+        let (own_inputs, own_destination) = (inputs.filter(is_modelled).collect(), Destination::own(scope, file));
+        Self { scope, differs, routes, own_inputs, own_destination }
     }
 
     /// Words of which a line without variables or globs must contain one to refer to the file.
@@ -213,7 +204,7 @@ impl<'a> EditedFile<'a> {
 
     /// The most serious use of the file in a statement, and where it deploys the file.
     fn usage(&self, text: &Text, statement: &Statement) -> Option<(Usage, Option<Destination>)> {
-        let is_owned = self.selected.is_named_by_owner;
+        let is_owned = self.scope.source.is_named_by_owner;
         let mut uses = Vec::new();
         for reference in statement.references(text) {
             let index = reference.index;
@@ -226,7 +217,7 @@ impl<'a> EditedFile<'a> {
                 let usage = match action {
                     Action::Checks => continue,
                     Action::Deploys => {
-                        let is_in_checkout = reference.is_in_checkout(path, self.lookup.snapshot.files);
+                        let is_in_checkout = reference.is_in_checkout(path, self.scope.snapshot.files);
                         let certainty = if is_in_checkout { Match::Certain } else { certainty };
                         let deployment = self.deployment(text, statement, reference, route, certainty);
                         let deployment =
@@ -277,7 +268,7 @@ impl<'a> EditedFile<'a> {
     ) -> (Usage, Option<Destination>) {
         // An ApplicationSet that cannot be expanded is no script: it declares environments that were not rendered.
         let declares_owners = text.kind == Kind::DeployTool && text.text.contains("kind: ApplicationSet");
-        if !self.selected.is_named_by_owner || is_literal && (usage == Usage::DeploysElsewhere || declares_owners) {
+        if !self.scope.source.is_named_by_owner || is_literal && (usage == Usage::DeploysElsewhere || declares_owners) {
             return (usage, destination);
         }
         (Usage::Reads, if is_literal { destination } else { None })
@@ -289,8 +280,8 @@ impl<'a> EditedFile<'a> {
         path: &str,
         (usage, destination): (Usage, Option<Destination>),
     ) -> (Usage, Option<Destination>) {
-        let is_own = matches!(&self.selected.resolved.leaf, Build::Manifests(own) if own.path == path);
-        if self.selected.is_named_by_owner && is_own {
+        let is_own = matches!(&self.scope.source.resolved.leaf, Build::Manifests(own) if own.path == path);
+        if self.scope.source.is_named_by_owner && is_own {
             (usage.min(Usage::MayDeploy), None)
         } else {
             (usage, destination)
@@ -308,8 +299,8 @@ impl<'a> EditedFile<'a> {
 
     /// The commands that send this workload's Helmfile environment to a cluster or namespace of their choice.
     fn helmfile_deployments(&self, text: &Text) -> Vec<(Consumer, Option<Destination>)> {
-        let Some(own) = self.selected.resolved.leaf.helmfile().map(|id| &id.environment) else { return Vec::new() };
-        let catalog = self.lookup.subject.catalog;
+        let Some(own) = self.scope.source.resolved.leaf.helmfile().map(|id| &id.environment) else { return Vec::new() };
+        let catalog = self.scope.subject.catalog;
         let helmfiles =
             catalog.helmfiles.state_files.iter().filter_map(|file| catalog.files.text(file)).collect::<Vec<_>>();
         let deployment = |command: helmfile::Command| {
@@ -343,7 +334,7 @@ impl<'a> EditedFile<'a> {
     /// What the edit does to a kustomization, unless it is this workload's.
     fn other_overlay(&self, kustomization: &str) -> EditReach {
         let is_own = |build: &Build| matches!(build, Build::Manifests(own) if own.entries.iter().any(|entry| entry == kustomization));
-        if self.selected.resolved.builds().any(is_own) {
+        if self.scope.source.resolved.builds().any(is_own) {
             EditReach::Unknown
         } else {
             (self.differs)(&Build::of_file(kustomization))
@@ -381,8 +372,8 @@ impl<'a> EditedFile<'a> {
 
     /// For a helm command with values files that this release does not have: whether its output changes.
     fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> EditReach {
-        let Build::Helm(own) = &self.selected.resolved.leaf else { return EditReach::Unknown };
-        let (snapshot, file) = (self.lookup.snapshot, &self.routes[0].0);
+        let Build::Helm(own) = &self.scope.source.resolved.leaf else { return EditReach::Unknown };
+        let (snapshot, file) = (self.scope.snapshot, &self.routes[0].0);
         // One list of values files for each file that a variable in a path may stand for.
         let mut variants = vec![Vec::<String>::new()];
         for index in helm_values(statement) {
@@ -411,8 +402,8 @@ impl<'a> EditedFile<'a> {
             let mut unknown = above.filter(|layer| !self.own_inputs.contains(*layer) && !own.files.contains(layer));
             unknown.any(|layer| {
                 !are_installed(
-                    self.lookup.subject,
-                    self.lookup.snapshot,
+                    self.scope.subject,
+                    self.scope.snapshot,
                     &user_values(snapshot, &build(vec![layer.clone()])),
                 )
             })

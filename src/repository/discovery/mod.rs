@@ -12,7 +12,6 @@ mod flux_artifact;
 mod glob;
 pub(crate) mod helmfile;
 pub(crate) mod history;
-pub(crate) mod lookup;
 pub(crate) mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod renames;

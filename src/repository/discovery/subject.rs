@@ -38,6 +38,16 @@ impl<'a> Subject<'a> {
         self.catalog.renderer.render(snapshot, build, self.live.release.as_ref())
     }
 
+    /// Renders once more, so that a difference from the `first` output shows which fields are random.
+    pub(crate) fn render_again(&self, snapshot: Snapshot<'_>, build: &Build, first: &Output) -> Vec<Value> {
+        self.catalog.renderer.render_again(snapshot, build, self.live.release.as_ref(), first).objects
+    }
+
+    /// The values that a chart gets, including its defaults.
+    pub(crate) fn effective_values(&self, snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
+        self.catalog.renderer.effective_values(snapshot, helm, self.live.release.as_ref())
+    }
+
     /// The `.argocd-source*.yaml` files that apply to a pipeline.
     pub(crate) fn override_files(&self, resolved: &ResolvedPipeline) -> Vec<String> {
         let owner = resolved.parents.last().map(|stage| &stage.owner).or_else(|| self.live.owners.first());

@@ -5,39 +5,38 @@ use super::probe::Probe;
 use super::templates::in_templates;
 use super::verify::Verifier;
 use super::{order, owner_patches};
-use crate::core::model::resources::Resources;
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::path::{self, Segment, Shape, dotted};
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::files::{Edits, Snapshot, is_kustomization};
-use crate::repository::identify::Source;
+use crate::repository::files::{Snapshot, is_kustomization};
+use crate::repository::identify::{Scope, Source};
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
 /// The most locations that are tried for one container.
 const MAX_LOCATIONS: usize = 24;
 
-/// `current`: what the container has with the `edits` so far. `remaining`: what it still needs.
+/// `snapshot` has the edits so far. `current`: what the container has with them. `remaining`: what it still needs.
 pub(super) fn in_order(
     verifier: &Verifier<'_>,
-    edits: &Edits,
+    snapshot: Snapshot<'_>,
+    desired: &ContainerResources,
     container: &str,
     current: &Resources,
     remaining: &Resources,
 ) -> Vec<EditLocation> {
-    let (selected, naming) = (verifier.selected, &verifier.selected.naming);
-    let snapshot = Snapshot { edits, ..verifier.lookup.snapshot };
-    let (lookup, resolved) = (&Lookup { snapshot, ..verifier.lookup }, &selected.resolved);
+    let Scope { subject, source: selected @ Source { naming, resolved, .. }, .. } = verifier.scope;
+    let scope = Scope { subject, snapshot, source: selected };
     let path_and_file = naming.values_paths.get(container).zip(naming.named_file());
-    let probe = || Probe::of(lookup, selected).keys(lookup, &verifier.targets[container], remaining);
+    let probe = || Probe::of(scope).keys(subject, &verifier.targets[container], remaining);
     let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
         (_, None, _) => {
             let keys = verifier.targets[container].keys();
-            keys.iter().flat_map(|(path, shape)| for_key(lookup, selected, path, *shape)).collect()
+            keys.iter().flat_map(|(path, shape)| for_key(scope, path, *shape)).collect()
         }
         (Build::Helm(_), _, Some((path, file))) => {
             // The path may also lead to flat keys, to one of them, or to a state value of a helmfile.
             let keys = probe();
-            let probed = keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape));
+            let probed = keys.iter().flat_map(|(path, shape)| in_values(scope, path, *shape));
             let is_named = |location: &EditLocation| {
                 let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
                 let holder = dotted(&location.path[..location.path.len().saturating_sub(1)]);
@@ -47,22 +46,21 @@ pub(super) fn in_order(
                             && !json::get(&snapshot.documents(file).pop().unwrap_or_default(), &path::segments(path))
                                 .is_null())
             };
-            probed.filter(is_named).chain(at_values_path(lookup, resolved, file, path)).collect()
+            probed.filter(is_named).chain(at_values_path(scope, file, path)).collect()
         }
-        (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
+        (_, _, Some((path, file))) => at_values_path(scope, file, path),
         (Build::Helm(_), ..) => {
             let keys = probe();
             if keys.is_empty() {
-                in_templates(lookup, resolved, current)
+                in_templates(scope, current)
             } else {
-                keys.iter().flat_map(|(path, shape)| for_key(lookup, selected, path, *shape)).collect()
+                keys.iter().flat_map(|(path, shape)| for_key(scope, path, *shape)).collect()
             }
         }
-        (_, Some(workload), _) => [
-            in_manifests(lookup, resolved, workload, container),
-            owner_patches::for_container(lookup, selected, container),
-        ]
-        .concat(),
+        (_, Some(workload), _) => {
+            [in_manifests(scope, desired, workload, container), owner_patches::for_container(scope, desired, container)]
+                .concat()
+        }
     };
     // `--file` may also just select the environment, by naming a file that holds no resources.
     if let Some(file) = naming.named_file().filter(|file| !is_kustomization(file))
@@ -72,7 +70,7 @@ pub(super) fn in_order(
     }
     let is_own = |file: &String| snapshot.files.submodule_of(file).is_none();
     candidates.retain(|location| is_own(&location.file));
-    order::sort(verifier, snapshot, remaining, &mut candidates);
+    order::sort(verifier.scope, snapshot, remaining, &mut candidates);
     without_duplicates(candidates)
 }
 
@@ -89,7 +87,6 @@ fn without_duplicates(candidates: Vec<EditLocation>) -> Vec<EditLocation> {
     unique
 }
 
-fn for_key(lookup: &Lookup<'_>, selected: &Source, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
-    [in_values(lookup, &selected.resolved, path, shape), owner_patches::for_values(lookup, selected, path, shape)]
-        .concat()
+fn for_key(scope: Scope<'_>, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
+    [in_values(scope, path, shape), owner_patches::for_values(scope, path, shape)].concat()
 }

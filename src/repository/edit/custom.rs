@@ -11,21 +11,21 @@ use crate::core::model::resources::ResourceKey;
 use crate::manifest::inject::InjectedChange;
 use crate::manifest::path::{Segment, Shape};
 use crate::repository::discovery::catalog::may_become;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::Doubt;
 use crate::repository::error::{PlacementError, SharedAmounts, SharedBlock};
+use crate::repository::identify::Scope;
 use crate::repository::json;
 use crate::repository::operated::{needs_item, translate};
 use crate::repository::render::build::Build;
 
 pub(super) fn locations(
-    lookup: &Lookup<'_>,
+    scope: Scope<'_>,
     build: &Build,
     documents: &[SourceDocument],
     rendered: &Value,
     container: &str,
 ) -> Vec<EditLocation> {
-    let Ok(Some(block)) = lookup.subject.resources_path(rendered, container) else { return Vec::new() };
+    let Ok(Some(block)) = scope.subject.resources_path(rendered, container) else { return Vec::new() };
     let mut locations = Vec::new();
     for document in documents {
         locations.extend(in_json_patch(document, &block, Shape::Resources));
@@ -47,9 +47,9 @@ pub(super) fn locations(
 
     // Kustomize does not know how to merge the lists of a custom resource, and would replace them.
     if block.iter().any(|segment| matches!(segment, Segment::Index(_))) {
-        locations.extend(patches::new_operations(lookup, build, documents, rendered));
+        locations.extend(patches::new_operations(scope, build, documents, rendered));
     } else {
-        locations.extend(patches::for_values(lookup, build, documents, rendered, &block, Shape::Resources));
+        locations.extend(patches::for_values(scope, build, documents, rendered, &block, Shape::Resources));
     }
     locations
 }
@@ -58,29 +58,29 @@ impl Risks {
     /// No render shows which other containers an operator gives the same block.
     pub(super) fn check_operated(
         &mut self,
-        Verifier { lookup, selected, .. }: &Verifier<'_>,
+        &Verifier { scope, options, .. }: &Verifier<'_>,
         changes: &[InjectedChange],
     ) -> Result<(), PlacementError> {
-        let Some(operated) = &lookup.subject.live.operated else { return Ok(()) };
-        let live = &lookup.subject.live.workload;
+        let Some(operated) = &scope.subject.live.operated else { return Ok(()) };
+        let live = &scope.subject.live.workload;
         if !live["spec"].is_object() {
             self.doubts.add(Doubt::UnreadableOwner { owner: operated.owner.to_string() });
         }
-        if lookup.options.only_reads {
+        if options.only_reads {
             return Ok(());
         }
 
         for InjectedChange { container, .. } in changes {
-            let all = operated.sharers(live, selected.rendered.as_ref().unwrap_or(&Value::Null), container);
-            let sharers = &all - &lookup.options.sharers;
+            let all = operated.sharers(live, scope.source.rendered.as_ref().unwrap_or(&Value::Null), container);
+            let sharers = &all - &options.sharers;
             if let Some(first) = sharers.first()
-                && !lookup.options.allow_shared
+                && !options.allow_shared
             {
                 let field = format!("the resources of {first}");
                 let whole_block = SharedAmounts { keys: ResourceKey::ALL.into(), ..SharedAmounts::default() };
                 let sharers = sharers.into_iter().map(|sharer| (sharer, whole_block.clone())).collect();
                 let shared = Some(SharedBlock { container: container.clone(), sharers });
-                return Err(PlacementError::SideEffect { file: selected.pipeline.label(), field, shared });
+                return Err(PlacementError::SideEffect { file: scope.source.pipeline.label(), field, shared });
             }
             self.shared_with.extend(sharers.iter().map(ToString::to_string));
         }

@@ -9,9 +9,8 @@ use super::locations::{EditLocation, Preference};
 use super::order::has_other_purpose;
 use crate::manifest::kustomization::{self, PatchSource};
 use crate::manifest::path::{Segment, Shape, json_documents};
-use crate::repository::discovery::catalog::may_become;
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::files::{folder, join};
+use crate::repository::discovery::catalog::{Catalog, may_become};
+use crate::repository::files::{Snapshot, folder, join};
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::render::build::Build;
 
@@ -74,17 +73,19 @@ impl SourceDocument {
 }
 
 /// The documents of each input file that contains one of `keywords`, highest precedence first. Skips Helm builds.
-pub(super) fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
+pub(super) fn input_documents(
+    catalog: &Catalog,
+    snapshot: Snapshot<'_>,
+    builds: &[&Build],
+    keywords: &[&str],
+) -> Vec<SourceDocument> {
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
-    let files = manifests
-        .flat_map(|build| lookup.subject.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
+    let files = manifests.flat_map(|build| catalog.renderer.input_files(snapshot, build).into_iter().rev());
     let mut collected = Vec::new();
-    for file in files
-        .filter(|file| lookup.snapshot.files.is_manifest(file) && lookup.snapshot.files.link_target(file).is_none())
-    {
-        let text = lookup.snapshot.masked_text(&file);
+    for file in files.filter(|file| snapshot.files.is_manifest(file) && snapshot.files.link_target(file).is_none()) {
+        let text = snapshot.masked_text(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
-            collected.extend(lookup.subject.catalog.parsed_files.documents(&file, &text).into_iter().rev());
+            collected.extend(catalog.parsed_files.documents(&file, &text).into_iter().rev());
         }
     }
     collected
@@ -149,14 +150,20 @@ pub(super) struct Addressees<'a> {
 }
 
 impl<'a> Addressees<'a> {
-    pub(super) fn of(lookup: &Lookup<'_>, build: &Build, documents: &'a [SourceDocument], workload: &'a Value) -> Self {
+    pub(super) fn of(
+        catalog: &Catalog,
+        snapshot: Snapshot<'_>,
+        build: &Build,
+        documents: &'a [SourceDocument],
+        workload: &'a Value,
+    ) -> Self {
         let manifests = documents.iter().filter(|document| document.may_define(workload) && !document.is_patch);
         let names = manifests.map(|document| json::name(&document.value)).filter(|name| is_literal(name));
         let defined_name = names.max_by_key(|name| name.len()).unwrap_or_default();
 
         let mut targets = BTreeMap::<_, Vec<_>>::new();
-        for file in &lookup.subject.catalog.inputs(build).kustomizations {
-            let text = lookup.snapshot.masked_text(file);
+        for file in &catalog.inputs(build).kustomizations {
+            let text = snapshot.masked_text(file);
             if !text.contains("patches") {
                 continue;
             }
@@ -193,14 +200,15 @@ impl<'a> Addressees<'a> {
 
 /// Whether an edit at the location can change no other of the `rendered` objects than the one at `position`.
 pub(super) fn reaches_only(
-    lookup: &Lookup<'_>,
+    catalog: &Catalog,
+    snapshot: Snapshot<'_>,
     build: &Build,
     location: &EditLocation,
     rendered: &[Value],
     position: usize,
 ) -> bool {
     let workload = &rendered[position];
-    let documents = input_documents(lookup, &[build], &["ontainers"]);
+    let documents = input_documents(catalog, snapshot, &[build], &["ontainers"]);
     let manifests = documents.iter().filter(|one| one.value["kind"] == workload["kind"] && !one.is_patch);
     let names = manifests.map(|one| &*one.name).collect::<BTreeSet<_>>();
     // A base that is included twice becomes several workloads.
@@ -214,11 +222,10 @@ pub(super) fn reaches_only(
         return true;
     }
 
-    let in_file =
-        lookup.subject.catalog.parsed_files.documents(&location.file, &lookup.snapshot.masked_text(&location.file));
+    let in_file = catalog.parsed_files.documents(&location.file, &snapshot.masked_text(&location.file));
     let enclosing = in_file.iter().filter(|document| location.path.starts_with(&document.path));
     let Some(document) = enclosing.max_by_key(|document| document.path.len()) else { return false };
-    let addressees = Addressees::of(lookup, build, &documents, workload);
+    let addressees = Addressees::of(catalog, snapshot, build, &documents, workload);
     matches!(addressees.patterns(document)[..], [name] if is_literal(name) && !addressees.names_another(name))
 }
 

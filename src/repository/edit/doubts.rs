@@ -1,25 +1,25 @@
 //! The doubts about an edit, whether `commit` plans it or a branch already has it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::risks::Risks;
 use super::unread;
 use super::verify::Verifier;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::repository::consumers::Consumers;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
-use crate::repository::identify::Source;
 use crate::repository::identify::installed::{doubt_about_replaced_values, had_live_resources};
+use crate::repository::identify::{Scope, Source};
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::Output;
 use crate::repository::{PlacementOptions, json};
 
 /// A change of resources that is committed.
 pub(crate) struct Change<'a> {
-    pub source: &'a Source,
+    /// The values of all containers after it.
+    pub values: &'a ContainerResources,
     pub output: &'a Output,
     /// The files in which it sets resources.
     pub files: &'a BTreeSet<String>,
@@ -29,21 +29,23 @@ pub(crate) struct Change<'a> {
 
 /// Those that hold wherever the edit goes. `current`: what the source gives the desired containers without it.
 pub(super) fn about_source(
-    lookup: &Lookup<'_>,
-    source: &Source,
+    scope: Scope<'_>,
+    desired: &ContainerResources,
+    options: &PlacementOptions,
     output: &Output,
     current: &ContainerResources,
 ) -> Doubts {
+    let source = scope.source;
     let mut doubts = about_rendering(source, output).with(source.doubts.clone());
-    if !doubts.is_empty() && source.rendered.is_none() && has_unknown_defaults(lookup, current) {
+    if !doubts.is_empty() && source.rendered.is_none() && has_unknown_defaults(scope, current) {
         doubts.add(Doubt::MayDropPreset);
     }
 
     // Plugins are never run, so only equal resources show that one leaves them alone. The source of a take-out has the
     // values of its branch.
-    let is_reproduced = lookup.options.take_out.is_some() || has_live_resources(lookup, current, lookup.desired);
-    let path = lookup.subject.path_behind_plugin(&source.resolved.leaf);
-    let path = path.filter(|_| !is_reproduced && !had_live_resources(lookup.subject, source, lookup.desired));
+    let is_reproduced = options.take_out.is_some() || has_live_resources(scope, current, desired);
+    let path = scope.subject.path_behind_plugin(&source.resolved.leaf);
+    let path = path.filter(|_| !is_reproduced && !had_live_resources(scope.subject, source, desired));
     doubts.with(path.map(|path| Doubt::PluginChangesResources { path }))
 }
 
@@ -53,16 +55,15 @@ pub(crate) fn about_rendering(source: &Source, output: &Output) -> Doubts {
     Doubts::default().with(reasons.map(|reason| Doubt::NotRendered { reason: reason.to_owned() }))
 }
 
-/// What `commit` would say about the change. `before` has its files as they were, and its values as the desired ones.
-pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &Consumers) -> Doubts {
-    let Change { source, output, files, replaced } = *change;
+/// What `commit` would say about the change. `before` has its files as they were.
+pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>, consumers: &Consumers) -> Doubts {
+    let Change { values, output, files, replaced } = *change;
     // With this, the checks record what they would otherwise refuse.
     let options = PlacementOptions { allow_shared: true, ..PlacementOptions::default() };
-    let lookup = Lookup { options: &options, ..before };
-    let verifier = Verifier { lookup, selected: source, targets: BTreeMap::new(), goal: ContainerResources::new() };
+    let verifier = Verifier::new(scope, &options);
     let after = Edits::new();
 
-    let mut risks = Risks { doubts: about_source(&lookup, source, output, replaced), ..Risks::default() };
+    let mut risks = Risks { doubts: about_source(scope, values, &options, output, replaced), ..Risks::default() };
     for file in files {
         if let Err(PlacementError::Generated { file, generator }) = risks.check_generated(&verifier, consumers, file) {
             let script = generator.unwrap_or_else(|| "its generator".to_owned());
@@ -71,28 +72,26 @@ pub(crate) fn about_change(before: Lookup<'_>, change: &Change<'_>, consumers: &
     }
 
     let edited = files.iter().map(String::as_str).collect();
-    let trial = TrialEdit::new(verifier.readers(), &after, &edited);
+    let trial = TrialEdit::new(verifier.scope, &after, &edited);
     let _ = risks.check_other_environments(&verifier, consumers, &trial);
     let _ = risks.check_consumers(&verifier, consumers, &trial);
 
-    let about_release = files
-        .last()
-        .and_then(|file| doubt_about_replaced_values(lookup.subject, lookup.snapshot, source, &after, file, None));
-    let unread = unread::inputs(&lookup, &source.resolved.leaf, &after);
-    risks.all_doubts().with(about_release).with(unread::doubt(&lookup, source, &unread, replaced))
+    let about_release = files.last().and_then(|file| doubt_about_replaced_values(scope, &after, file, None));
+    let unread = unread::inputs(scope, &after);
+    risks.all_doubts().with(about_release).with(unread::doubt(scope, values, &unread, replaced))
 }
 
 /// Whether a container has resources in the cluster, and none in the source.
-fn has_unknown_defaults(lookup: &Lookup<'_>, current: &ContainerResources) -> bool {
+fn has_unknown_defaults(scope: Scope<'_>, current: &ContainerResources) -> bool {
     let is_set =
-        |name| json::container_resources(&lookup.subject.live.workload, name).is_some_and(|live| !live.is_empty());
+        |name| json::container_resources(&scope.subject.live.workload, name).is_some_and(|live| !live.is_empty());
     current.iter().any(|(name, values)| values.is_empty() && is_set(name.as_str()))
 }
 
 /// Whether each amount of the source is the live or the desired one.
-fn has_live_resources(lookup: &Lookup<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
+fn has_live_resources(scope: Scope<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
     current.iter().all(|(name, current)| {
-        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
+        let live = json::container_resources(scope.subject.live.with_pods(), name).unwrap_or_default();
         let goal = live.overlaid(&desired[name]);
         ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
     })

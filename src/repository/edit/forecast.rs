@@ -22,11 +22,10 @@ use super::probe::Probe;
 use super::write::Write;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::render::helm::user_values;
@@ -73,21 +72,22 @@ pub(crate) enum Verdict {
 
 impl EditForecast {
     /// `None` unless the source renders completely.
-    pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Option<Self> {
-        let build = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
-        let output = lookup.subject.render(lookup.snapshot, &build);
+    pub(crate) fn of(scope: Scope<'_>) -> Option<Self> {
+        let Scope { subject, snapshot, source } = scope;
+        let build = narrow(subject.catalog, &source.resolved.leaf, &subject.definitions());
+        let output = subject.render(snapshot, &build);
         if output.incomplete_reason.is_some() {
             return None;
         }
 
         let chart = match &build {
-            Build::Helm(helm) => Some(ProbedChart::of(lookup, selected, helm, &output)?),
-            Build::Manifests(_) if !copies_resources(lookup, &build) => None,
+            Build::Helm(helm) => Some(ProbedChart::of(scope, helm, &output)?),
+            Build::Manifests(_) if !copies_resources(scope, &build) => None,
             Build::Manifests(_) | Build::Unsupported(_) => return None,
         };
         Some(Self {
-            pipeline: selected.pipeline.clone(),
-            start: render_key(lookup.subject, lookup.snapshot, &build),
+            pipeline: source.pipeline.clone(),
+            start: render_key(subject, snapshot, &build),
             build,
             variants: Variants::of(output.clone()),
             output,
@@ -99,18 +99,25 @@ impl EditForecast {
         })
     }
 
-    /// Expects the step from the lookup's snapshot to the `edits` of a write to set its values in the workload's `block`
+    /// Expects the step from `snapshot` to the `edits` of a write to set its values in the workload's `block`
     /// of resources. An edit that may reach another workload is rendered: in the sum, it could hide one without an effect.
-    pub(super) fn expect(&self, lookup: &Lookup<'_>, write: &Write<'_>, edits: &Edits, block: &[Segment]) {
-        let Some(object) = lookup.subject.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else {
+    pub(super) fn expect(
+        &self,
+        subject: Subject<'_>,
+        snapshot: Snapshot<'_>,
+        write: &Write<'_>,
+        edits: &Edits,
+        block: &[Segment],
+    ) {
+        let Some(object) = subject.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else {
             return;
         };
-        if !reaches_only(lookup, &self.build, write.location, &self.output.objects, object) {
+        if !reaches_only(subject.catalog, snapshot, &self.build, write.location, &self.output.objects, object) {
             return;
         }
 
-        let before = render_key(lookup.subject, lookup.snapshot, &self.build);
-        let after = render_key(lookup.subject, Snapshot { edits, ..lookup.snapshot }, &self.build);
+        let before = render_key(subject, snapshot, &self.build);
+        let after = render_key(subject, Snapshot { edits, ..snapshot }, &self.build);
         let mut expected = self.expected.borrow_mut();
         let earlier = if before == self.start {
             Some(Effect::new())
@@ -200,18 +207,16 @@ impl EditForecast {
 
     /// Whether the render shows nothing but the `effect`.
     fn is_as_predicted(&self, subject: Subject<'_>, start: Snapshot<'_>, actual: &Output, effect: &Effect) -> bool {
-        let Catalog { renderer, random_fields, .. } = subject.catalog;
-        let release = subject.live.release.as_ref();
         let is_whole = actual.incomplete_reason.is_none() && actual.objects.len() == self.output.objects.len();
         if !is_whole || !effect.iter().all(|(field, value)| field.has(value, actual)) {
             return false;
         }
 
-        let changes = random_fields.changes(
+        let changes = subject.catalog.random_fields.changes(
             &self.pipeline.label(),
             [&self.output.objects, &actual.objects],
             |object, path| effect.contains_key(&Field { object, path: path.into() }),
-            || renderer.render_again(start, &self.build, release, &self.output).objects,
+            || subject.render_again(start, &self.build, &self.output),
         );
         changes.first().is_none()
     }
@@ -236,9 +241,9 @@ impl Field {
 }
 
 impl ProbedChart {
-    fn of(lookup: &Lookup<'_>, selected: &Source, helm: &HelmBuild, output: &Output) -> Option<Self> {
+    fn of(scope: Scope<'_>, helm: &HelmBuild, output: &Output) -> Option<Self> {
         let mut links = BTreeMap::<_, Vec<_>>::new();
-        for link in Probe::of(lookup, selected).links() {
+        for link in Probe::of(scope).links() {
             let object = output.objects.iter().position(|object| {
                 object["kind"] == link.object["kind"]
                     && json::name(object) == json::name(link.object)
@@ -247,8 +252,8 @@ impl ProbedChart {
             links.entry(link.values_path).or_default().push(Field { object, path: link.path.into() });
         }
 
-        let files = chart_key(lookup.subject.catalog, lookup.snapshot, helm);
-        Some(Self { helm: helm.clone(), values: user_values(lookup.snapshot, helm), files, links, dropped: Vec::new() })
+        let files = chart_key(scope.subject.catalog, scope.snapshot, helm);
+        Some(Self { helm: helm.clone(), values: user_values(scope.snapshot, helm), files, links, dropped: Vec::new() })
     }
 
     /// `None` for another release, or if anything differs but values that the probe has followed.
@@ -286,9 +291,9 @@ impl ProbedChart {
 }
 
 /// Whether a replacement or a variable may read or write resources, by a path such as `containers.0.resources`.
-fn copies_resources(lookup: &Lookup<'_>, build: &Build) -> bool {
-    lookup.subject.catalog.inputs(build).files.iter().any(|file| {
-        let text = lookup.snapshot.masked_text(file);
+fn copies_resources(scope: Scope<'_>, build: &Build) -> bool {
+    scope.subject.catalog.inputs(build).files.iter().any(|file| {
+        let text = scope.snapshot.masked_text(file);
         text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"))
     })
 }

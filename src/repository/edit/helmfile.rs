@@ -9,24 +9,20 @@ use crate::core::model::resources::ResourceKey;
 use crate::manifest::path::{Content, Segment, Shape, segments};
 use crate::repository::discovery::helmfile::{self, Layer};
 use crate::repository::files::Snapshot;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, key, string};
 use crate::repository::readers::{ReaderKind, Readers, Relation};
 use crate::repository::render::build::HelmfileRelease;
 use crate::source::diagnostic::InputError;
 
 /// Locations for the key at `path` in the values of a release, highest precedence first.
-pub(super) fn in_release(
-    readers: Readers<'_>,
-    id: &HelmfileRelease,
-    path: &[Segment],
-    shape: Shape,
-) -> Vec<EditLocation> {
-    let Some(release) = helmfile::release(readers.snapshot, id) else { return Vec::new() };
-    let values = release.values(readers.snapshot);
+pub(super) fn in_release(scope: Scope<'_>, id: &HelmfileRelease, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
+    let Some(release) = helmfile::release(scope.snapshot, id) else { return Vec::new() };
+    let values = release.values(scope.snapshot);
     let layers = values.layers.iter().chain(release.settings()).chain(release.state_layers());
     let mut shared = layers.map(|layer| &layer.file).collect::<BTreeSet<_>>();
     shared.retain(|file| {
-        readers.of(file).iter().any(|reader| {
+        Readers::of(scope, file).0.iter().any(|reader| {
             let ReaderKind::Helmfile(other) = reader.kind else { return false };
             reader.relation == Relation::Other && other.environment != id.environment && other.reads(file)
         })
@@ -60,7 +56,7 @@ pub(super) fn in_release(
     }
     locations.extend(values.layers.iter().rev().map(|layer| location(layer, path, shape)));
 
-    if let Some(file) = release.missing_last_file().filter(|file| readers.snapshot.files.may_create(file)) {
+    if let Some(file) = release.missing_last_file().filter(|file| scope.snapshot.files.may_create(file)) {
         locations.push(EditLocation::new(file, [&[Segment::Document(0)], path].concat(), shape, Preference::New));
     }
     locations

@@ -8,14 +8,13 @@
 //! | bumps `version` in `Chart.yaml` | does not count the new labels as a change |
 //! | changes the render of the commit, or keeps failing | makes no commit, and restores the files |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::verify::{EditVerdict, Verifier};
-use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{is_well_formed, json_documents};
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::PlacementOptions;
 use crate::repository::files::{Edits, Snapshot, base_name, is_yaml};
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::readers::trial::TrialEdit;
 
 /// Those of the `actual` contents after a hook that may render differently than the `planned` ones.
@@ -29,22 +28,20 @@ pub(crate) fn changed_files(planned: Snapshot<'_>, actual: &Edits) -> Edits {
     changed
 }
 
-/// `lookup` has the planned edit. The error says what the hook changes.
-pub(crate) fn verify(lookup: Lookup<'_>, selected: &Source, by_hook: &Edits) -> Result<(), String> {
+/// `scope` has the planned edit. The error says what the hook changes.
+pub(crate) fn verify(scope: Scope<'_>, by_hook: &Edits) -> Result<(), String> {
     let changed = by_hook.keys().map(String::as_str).collect::<BTreeSet<_>>();
-    let mut edits = lookup.snapshot.edits.clone();
+    let mut edits = scope.snapshot.edits.clone();
     edits.extend(by_hook.clone());
 
-    // Without targets, no difference is expected.
-    let verifier = Verifier { lookup, selected, targets: BTreeMap::new(), goal: ContainerResources::new() };
-    match verifier.check(&edits, &changed) {
-        EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", lookup.subject.workload)),
+    match Verifier::new(scope, &PlacementOptions::default()).check(&edits, &changed) {
+        EditVerdict::Broken | EditVerdict::Invalid => Err(format!("{} no longer renders", scope.subject.workload)),
         EditVerdict::SideEffect { field, .. } => Err(format!("that changes {field}")),
         EditVerdict::Clean { followers, .. } => {
             if let Some(follower) = followers.first() {
                 return Err(format!("that changes {follower}"));
             }
-            let affected = TrialEdit::new(verifier.readers(), &edits, &changed).affected(false);
+            let affected = TrialEdit::new(scope, &edits, &changed).affected(false);
             // An environment that cannot be rendered reads every file of its chart, including the documentation.
             let changes = affected.iter().find(|other| other.unrendered_reason.is_none() || is_yaml(&other.file));
             changes.map_or(Ok(()), |other| Err(format!("that changes {}", other.name)))

@@ -7,18 +7,17 @@ use super::helmfile::in_release;
 use super::owner_patches::mergeable_path;
 use super::patches::{self, Addition};
 use super::{custom, renamed};
-use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, json_documents, segments};
 use crate::repository::discovery::catalog::may_become;
 use crate::repository::discovery::declaration::creates;
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
+use crate::repository::discovery::pipeline::{ParentStage, narrow};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Edits, default_values, is_kustomization};
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::live::OwnerKind;
-use crate::repository::readers::Readers;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::set_flag;
 
@@ -89,27 +88,36 @@ pub(super) fn in_json_patch(document: &SourceDocument, target: &[Segment], shape
 
 /// Locations for a container of a workload that comes from manifests.
 pub(crate) fn in_manifests(
-    lookup: &Lookup<'_>,
-    resolved: &ResolvedPipeline,
+    scope: Scope<'_>,
+    desired: &ContainerResources,
     workload: &Value,
     container: &str,
 ) -> Vec<EditLocation> {
-    let leaf = narrow(lookup.subject.catalog, &resolved.leaf, &lookup.subject.definitions());
+    let Scope { subject, snapshot, source } = scope;
+    let resolved = &source.resolved;
+    let leaf = narrow(subject.catalog, &resolved.leaf, &subject.definitions());
     let builds = resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]).collect::<Vec<_>>();
-    if lookup.subject.live.operated.is_some() {
-        let documents = input_documents(lookup, &builds, &[string(&workload["kind"]), "/spec"]);
-        return custom::locations(lookup, &leaf, &documents, workload, container);
+    if subject.live.operated.is_some() {
+        let documents = input_documents(subject.catalog, snapshot, &builds, &[string(&workload["kind"]), "/spec"]);
+        return custom::locations(scope, &leaf, &documents, workload, container);
     }
     // "ontainers" matches both `containers` and `initContainers`.
-    let documents = input_documents(lookup, &builds, &["ontainers", "/metadata/name"]);
-    let addressees = Addressees::of(lookup, &leaf, &documents, workload);
+    let documents = input_documents(subject.catalog, snapshot, &builds, &["ontainers", "/metadata/name"]);
+    let addressees = Addressees::of(subject.catalog, snapshot, &leaf, &documents, workload);
     let (others, own): (Vec<_>, Vec<_>) = documents.iter().partition(|one| addressees.is_for_another(one));
     let own = own.into_iter().cloned().collect::<Vec<_>>();
 
-    let mut locations = renamed::locations(lookup, &documents, workload, container);
+    let mut locations = renamed::locations(scope, &documents, workload, container);
     locations.extend(in_documents(&own, workload, container));
-    if lookup.subject.workload.kind.merges_containers() {
-        locations.extend(patches::for_container(lookup, &leaf, &own, workload, container));
+    if subject.workload.kind.merges_containers() {
+        locations.extend(patches::for_container(
+            scope,
+            &leaf,
+            &own,
+            workload,
+            container,
+            patches::addition_for(desired, workload, container),
+        ));
     }
     // A replacement or a transformer may have renamed the workload.
     let patches = others.into_iter().filter(|one| one.value.is_array() || one.may_define(workload));
@@ -146,21 +154,12 @@ fn in_documents(documents: &[SourceDocument], workload: &Value, container: &str)
 }
 
 /// Locations for the key at `path` in the Helm values of a pipeline.
-pub(crate) fn in_values(
-    lookup: &Lookup<'_>,
-    resolved: &ResolvedPipeline,
-    path: &[Segment],
-    shape: Shape,
-) -> Vec<EditLocation> {
+pub(crate) fn in_values(scope: Scope<'_>, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
+    let resolved = &scope.source.resolved;
     let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
-    let mut layers = Layers { lookup, path, shape, locations: Vec::new() };
+    let mut layers = Layers { scope, path, shape, locations: Vec::new() };
     if let Some(id) = &helm.helmfile {
-        layers.locations = in_release(
-            Readers { subject: lookup.subject, snapshot: lookup.snapshot, source: lookup.source },
-            id,
-            path,
-            shape,
-        );
+        layers.locations = in_release(scope, id, path, shape);
     }
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
@@ -173,14 +172,14 @@ pub(crate) fn in_values(
     }
     // The files of a HelmRelease's chart are shared by all its releases, so only its inline values are candidates.
     if resolved.parents.last().is_none_or(|parent| OwnerKind::of(&parent.owner) != Some(OwnerKind::HelmRelease)) {
-        for (index, file) in values_files(lookup, helm).iter().enumerate() {
+        for (index, file) in values_files(scope, helm).iter().enumerate() {
             let is_top_layer = index == 0;
             // Without an owner, there is no way to tell which other releases read the lower layers.
-            let is_declared = lookup.source.naming.declares(helm) && helm.files.contains(file);
+            let is_declared = scope.source.naming.declares(helm) && helm.files.contains(file);
             if is_top_layer
                 || is_declared
                 || !resolved.parents.is_empty()
-                || lookup.source.naming.named_file() == Some(file.as_str())
+                || scope.source.naming.named_file() == Some(file.as_str())
             {
                 let has_only_defaults =
                     (file.ends_with("/values.yaml") || helm.helmfile.is_some()) && helm.files.is_empty();
@@ -192,12 +191,7 @@ pub(crate) fn in_values(
 }
 
 /// Locations for a `--values-path`: in each layer of values that it leads into, then in each document of `file`.
-pub(crate) fn at_values_path(
-    lookup: &Lookup<'_>,
-    resolved: &ResolvedPipeline,
-    file: &str,
-    values_path: &str,
-) -> Vec<EditLocation> {
+pub(crate) fn at_values_path(scope: Scope<'_>, file: &str, values_path: &str) -> Vec<EditLocation> {
     let in_layer = |layer: EditLocation| {
         let path = [layer.path.clone(), path_below_layer(&layer.path, values_path)?].concat();
         Some(EditLocation { path, ..layer })
@@ -206,8 +200,8 @@ pub(crate) fn at_values_path(
         let path = [vec![Segment::Document(index)], segments(values_path)].concat();
         EditLocation::new(file, path, Shape::Resources, Preference::LastResort)
     };
-    let layers = in_values(lookup, resolved, &[], Shape::Resources).into_iter().filter_map(in_layer);
-    layers.chain((0..lookup.snapshot.documents(file).len().max(1)).map(in_document)).collect()
+    let layers = in_values(scope, &[], Shape::Resources).into_iter().filter_map(in_layer);
+    layers.chain((0..scope.snapshot.documents(file).len().max(1)).map(in_document)).collect()
 }
 
 /// The rest of a `--values-path` after the path of a values layer.
@@ -217,7 +211,7 @@ pub(crate) fn path_below_layer(layer: &[Segment], values_path: &str) -> Option<J
 }
 
 /// The values files of a build that exist or may be created, highest precedence first.
-fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
+fn values_files(scope: Scope<'_>, helm: &HelmBuild) -> Vec<String> {
     let defaults = match &helm.chart {
         ChartSource::Local(chart) => Some(default_values(chart)),
         _ => None,
@@ -228,13 +222,13 @@ fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
         .rev()
         .cloned()
         .chain(defaults)
-        .filter(|file| lookup.snapshot.has(file) || creates(lookup.subject, &lookup.source.naming, helm, file));
-    files.map(|file| lookup.snapshot.files.resolve(&file).to_owned()).collect()
+        .filter(|file| scope.snapshot.has(file) || creates(scope.subject, &scope.source.naming, helm, file));
+    files.map(|file| scope.snapshot.files.resolve(&file).to_owned()).collect()
 }
 
 /// Collects the locations of one values key in each layer of values.
 struct Layers<'a> {
-    lookup: &'a Lookup<'a>,
+    scope: Scope<'a>,
     path: &'a [Segment],
     shape: Shape,
     locations: Vec<EditLocation>,
@@ -264,7 +258,7 @@ impl Layers<'_> {
     }
 
     fn add_file(&mut self, file: &str, is_lower_layer: bool) {
-        let documents = self.lookup.snapshot.documents(file);
+        let documents = self.scope.snapshot.documents(file);
         let index = documents.iter().rposition(|values| !json::get(values, self.path).is_null());
         let index = index.or_else(|| documents.iter().rposition(Value::is_object)).unwrap_or_default();
         self.add(file, &[Segment::Document(index)], documents.get(index).unwrap_or(&Value::Null));
@@ -275,13 +269,13 @@ impl Layers<'_> {
 
     /// The inline values in the manifests and patches of an Application or `HelmRelease`.
     fn add_owner_manifests(&mut self, parent: &ParentStage, upstream: &[ParentStage]) {
-        let (owner, lookup) = (&parent.owner, self.lookup);
+        let (owner, scope) = (&parent.owner, self.scope);
         let has_values_from = owner["spec"]["valuesFrom"].is_array();
         let builds = upstream.iter().chain([parent]).map(|stage| &stage.build).collect::<Vec<_>>();
         // With `valuesFrom`, any file may hold values. The empty keyword matches all files.
         let keyword = if has_values_from { "" } else { string(&owner["kind"]) };
         // A JSON patch names no kind, but its paths start with `/spec/`.
-        let documents = input_documents(lookup, &builds, &[keyword, "/spec/"]);
+        let documents = input_documents(scope.subject.catalog, scope.snapshot, &builds, &[keyword, "/spec/"]);
         let prefixes = values_prefixes(owner);
         for document in documents.iter().filter(|one| one.may_target(owner) || one.value["kind"] == "ConfigMap") {
             for prefix in &prefixes {
@@ -307,7 +301,7 @@ impl Layers<'_> {
             }
         }
         if let Some(path) = mergeable_path(owner, self.path) {
-            self.locations.extend(patches::for_values(lookup, &parent.build, &documents, owner, &path, self.shape));
+            self.locations.extend(patches::for_values(scope, &parent.build, &documents, owner, &path, self.shape));
         }
     }
 
@@ -319,7 +313,7 @@ impl Layers<'_> {
 
     /// The literal values of an Application or `HelmRelease` in the templates of the chart that renders it.
     fn add_owner_templates(&mut self, parent: &ParentStage) {
-        let Lookup { subject: Subject { catalog, .. }, snapshot, .. } = *self.lookup;
+        let Scope { subject: Subject { catalog, .. }, snapshot, .. } = self.scope;
         let owner = &parent.owner;
         let mut documents = Vec::new();
         for file in catalog.inputs(&parent.build).ordered.iter().filter(|file| snapshot.files.is_chart_template(file)) {
@@ -363,9 +357,9 @@ impl Layers<'_> {
     /// The entry for an Application in the values of the chart that renders it. `inline`: the Application's own values.
     fn add_app_of_apps(&mut self, root: &HelmBuild, application: &Value, inline: &Value) {
         let fits = |name: &str| may_become(name, json::name(application));
-        for file in values_files(self.lookup, root) {
+        for file in values_files(self.scope, root) {
             let mut entries = Vec::new();
-            let values = self.lookup.snapshot.documents(&file).into_iter().next().unwrap_or_default();
+            let values = self.scope.snapshot.documents(&file).into_iter().next().unwrap_or_default();
             json::walk(&values, &mut vec![Segment::Document(0)], &mut |path, node| {
                 let name = node["name"].as_str().unwrap_or_else(|| last_key(path));
                 entries.extend((node.is_object() && fits(name)).then(|| (name.len(), path.len(), path.to_vec(), node)));

@@ -21,7 +21,6 @@ use serde_json::Value;
 
 use super::documents::{Addressees, SourceDocument, input_documents};
 use super::locations::{EditLocation, Preference};
-use super::verify::Verifier;
 use crate::core::model::resources::Resources;
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, value_at};
@@ -29,12 +28,11 @@ use crate::repository::committed::settings::mentions_resources;
 use crate::repository::consumers::stages::{stages, words};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::declaration::looks_shared;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{Snapshot, base_name, folder};
-use crate::repository::identify::Source;
+use crate::repository::identify::{Scope, Source};
 use crate::repository::json::{self, items, leaves, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
-use crate::repository::readers::{Reader, ReaderKind, Relation};
+use crate::repository::readers::{Reader, ReaderKind, Readers, Relation};
 use crate::repository::render::build::Build;
 
 /// The words in the name of a patch that say nothing about its purpose.
@@ -42,30 +40,25 @@ const GENERAL_WORDS: &str = "patch patches patched overlay override overrides cu
     deploy sts ds helm release hr app yaml yml";
 
 /// Sorts first an unshared file that sets one of the `remaining` values today, and last a file that nothing syncs.
-pub(super) fn sort(
-    verifier: &Verifier<'_>,
-    snapshot: Snapshot<'_>,
-    remaining: &Resources,
-    locations: &mut [EditLocation],
-) {
+pub(super) fn sort(scope: Scope<'_>, snapshot: Snapshot<'_>, remaining: &Resources, locations: &mut [EditLocation]) {
     let files = locations.iter().flat_map(|location| location.setup.keys().chain([&location.file]));
     let files = files.cloned().collect::<BTreeSet<_>>();
     let others: BTreeMap<_, Vec<_>> =
-        files.iter().map(|file| (file, verifier.readers().others_of(file).collect())).collect();
+        files.iter().map(|file| (file, Readers::of(scope, file).others().collect())).collect();
 
     locations.sort_by_cached_key(|location| {
         let of_file = &others[&location.file];
-        let is_home = may_be_home(verifier, location)
+        let is_home = may_be_home(scope, location)
             && sets_any(snapshot, location, remaining)
-            && !of_file.iter().any(|other| shares(verifier.selected, other, &location.file));
+            && !of_file.iter().any(|other| shares(scope.source, other, &location.file));
         let mut files = location.setup.keys().chain([&location.file]);
-        let is_unsynced = !is_home && files.clone().any(|file| is_unsynced(&verifier.lookup, verifier.selected, file));
-        if !is_home && location.preference < Preference::New && is_inherited(verifier, of_file, &location.file) {
+        let is_unsynced = !is_home && files.clone().any(|file| is_unsynced(scope, file));
+        if !is_home && location.preference < Preference::New && is_inherited(scope, of_file, &location.file) {
             return (true, is_unsynced, Preference::Inherited);
         }
         if !is_home
             && location.preference < Preference::Owner
-            && files.any(|file| is_deployed_alike(verifier.selected, &others[file], file))
+            && files.any(|file| is_deployed_alike(scope.source, &others[file], file))
         {
             return (true, is_unsynced, Preference::Inherited);
         }
@@ -100,25 +93,25 @@ fn is_deployed_alike(selected: &Source, others: &[Reader<'_>], file: &str) -> bo
 
 /// Whether another overlay takes the workload from this file, and has no resources of its own for it. An edit there
 /// would cost a build of that overlay, only to be refused.
-fn is_inherited(verifier: &Verifier<'_>, others: &[Reader<'_>], file: &str) -> bool {
-    let Verifier { lookup, selected, .. } = verifier;
-    let leaf = &selected.resolved.leaf;
-    let (Build::Manifests(_), Some(workload), None) = (leaf, &selected.rendered, &lookup.subject.live.operated) else {
+fn is_inherited(scope: Scope<'_>, others: &[Reader<'_>], file: &str) -> bool {
+    let Scope { subject, snapshot, source } = scope;
+    let leaf = &source.resolved.leaf;
+    let (Build::Manifests(_), Some(workload), None) = (leaf, &source.rendered, &subject.live.operated) else {
         return false;
     };
-    let own = lookup.subject.catalog.inputs(leaf);
+    let own = subject.catalog.inputs(leaf);
 
     others.iter().any(|reader| {
         let (ReaderKind::Owner(DeclaredOwner { leaf: other, .. }) | ReaderKind::Unowned(other)) = &reader.kind else {
             return false;
         };
-        let inputs = lookup.subject.catalog.inputs(other);
+        let inputs = subject.catalog.inputs(other);
         let reads_our_overlay = own.kustomizations.iter().all(|own| inputs.files.contains(own));
         if !inputs.files.contains(file) || reads_our_overlay {
             return false;
         }
-        let documents = input_documents(lookup, &[other], &["ontainers"]);
-        let addressees = Addressees::of(lookup, other, &documents, workload);
+        let documents = input_documents(subject.catalog, snapshot, &[other], &["ontainers"]);
+        let addressees = Addressees::of(subject.catalog, snapshot, other, &documents, workload);
         let mut patches =
             documents.iter().filter(|one| !own.files.contains(&one.file) && !addressees.is_for_another(one));
         !patches.any(|patch| patch.value["resources"].is_null() && patch.value.to_string().contains("resources"))
@@ -127,17 +120,16 @@ fn is_inherited(verifier: &Verifier<'_>, others: &[Reader<'_>], file: &str) -> b
 
 /// Other repositories may read a lower layer of values. It counts as this environment's only if the repository declares
 /// the environments, and the layer does not look like a common one.
-fn may_be_home(verifier: &Verifier<'_>, location: &EditLocation) -> bool {
-    let Verifier { lookup, selected, .. } = verifier;
+fn may_be_home(scope: Scope<'_>, location: &EditLocation) -> bool {
     let file = &location.file;
     if location.preference != Preference::LastResort {
         return location.preference == Preference::Existing;
     }
-    let Build::Helm(helm) = &selected.resolved.leaf else { return false };
-    if selected.pipeline.hops.is_empty() {
+    let Build::Helm(helm) = &scope.source.resolved.leaf else { return false };
+    if scope.source.pipeline.hops.is_empty() {
         return false;
     }
-    if lookup.snapshot.files.is_default_values(file) {
+    if scope.snapshot.files.is_default_values(file) {
         return helm.files.iter().all(|layer| layer == file);
     }
     helm.files.contains(file) && !looks_shared(file)
@@ -155,12 +147,12 @@ fn sets_any(snapshot: Snapshot<'_>, location: &EditLocation, values: &Resources)
 }
 
 /// Whether a file declares the outermost owner of the workload's source, and nothing is known to sync it.
-pub(crate) fn is_unsynced(lookup: &Lookup<'_>, selected: &Source, file: &str) -> bool {
-    let Some((stage, hop)) = selected.resolved.parents.first().zip(selected.pipeline.hops.first()) else {
+pub(crate) fn is_unsynced(scope: Scope<'_>, file: &str) -> bool {
+    let Some((stage, hop)) = scope.source.resolved.parents.first().zip(scope.source.pipeline.hops.first()) else {
         return false;
     };
-    let catalog = lookup.subject.catalog;
-    let live = lookup.subject.live.object_in_chain(&hop.owner);
+    let catalog = scope.subject.catalog;
+    let live = scope.subject.live.object_in_chain(&hop.owner);
     // Flux nearly always syncs its own objects, so only the live one can show otherwise.
     let may_be_applied_by_hand = match hop.owner.kind {
         OwnerKind::Application => true,

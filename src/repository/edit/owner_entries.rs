@@ -11,9 +11,9 @@ use super::patches::{self, pointer};
 use crate::manifest::kustomization;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::{self, Segment, segments};
+use crate::repository::identify::Scope;
 
 use crate::repository::discovery::catalog::may_become;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline};
 use crate::repository::files::Edits;
 use crate::repository::json::{self, JsonPath, items, key, string};
@@ -37,7 +37,7 @@ impl Added {
 /// The owner that one stage of a pipeline renders.
 #[derive(Clone, Copy)]
 pub(super) struct PatchingOwner<'a> {
-    pub lookup: &'a Lookup<'a>,
+    pub scope: Scope<'a>,
     pub pipeline: &'a Pipeline,
     pub resolved: &'a ResolvedPipeline,
     pub stage: usize,
@@ -47,7 +47,7 @@ impl<'a> PatchingOwner<'a> {
     /// Each way to give `object` a patch. The paths lead to the patch's document.
     pub(super) fn with_patch(self, object: &Value, patch: &Value) -> Vec<Added> {
         let Some(list) = self.list_path() else { return Vec::new() };
-        let layout = Layout { newline: "\n", ..self.lookup.subject.catalog.layout_near(&self.pipeline.root.label()) };
+        let layout = Layout { newline: "\n", ..self.scope.subject.catalog.layout_near(&self.pipeline.root.label()) };
 
         let mut all = Vec::new();
         for target in self.targets(object) {
@@ -73,7 +73,7 @@ impl<'a> PatchingOwner<'a> {
     /// The kustomization at the owner's path, to which the controller appends the patches.
     fn kustomization(self) -> Option<String> {
         let manifests = self.manifests()?;
-        self.lookup.snapshot.files.kustomization(&manifests.path).filter(|file| manifests.entries.contains(file))
+        self.scope.snapshot.files.kustomization(&manifests.path).filter(|file| manifests.entries.contains(file))
     }
 
     /// Argo CD stops deploying an Application that has patches and no kustomization.
@@ -84,7 +84,7 @@ impl<'a> PatchingOwner<'a> {
     /// `None` if the owner takes no patches, or if something that kapr does not render may override them.
     fn list_path(self) -> Option<JsonPath> {
         self.manifests()?;
-        if self.lookup.subject.chain().is_declared_elsewhere(self.pipeline) {
+        if self.scope.subject.chain().is_declared_elsewhere(self.pipeline) {
             return None;
         }
         if self.lacks_kustomization() || self.gets_patches_from_parent() {
@@ -104,20 +104,21 @@ impl<'a> PatchingOwner<'a> {
 
     /// A parent outside the pipeline may replace the whole list.
     fn gets_patches_from_parent(self) -> bool {
-        let declared = self.lookup.subject.catalog.deployers(&self.pipeline.root).into_iter().filter_map(|parent| {
+        let declared = self.scope.subject.catalog.deployers(&self.pipeline.root).into_iter().filter_map(|parent| {
             match &parent.leaf {
                 Build::Manifests(manifests) => manifests.overlay.get("patches"),
                 _ => None,
             }
         });
-        let live = self.lookup.subject.chain().live_parent(self.pipeline).map(|parent| &parent["spec"]["patches"]);
+        let live = self.scope.subject.chain().live_parent(self.pipeline).map(|parent| &parent["spec"]["patches"]);
         self.stage == 0 && declared.chain(live).flat_map(items).any(|entry| string(&entry["patch"]).contains("patches"))
     }
 
     /// The controller applies a patch before the prefix and suffix of the kustomization, so the target must not have them.
     fn targets(self, object: &Value) -> Vec<Value> {
+        let Scope { subject, snapshot, .. } = self.scope;
         let (Some(manifests), kind) = (self.manifests(), string(&object["kind"])) else { return Vec::new() };
-        let text = self.kustomization().map(|file| self.lookup.snapshot.masked_text(&file)).unwrap_or_default();
+        let text = self.kustomization().map(|file| snapshot.masked_text(&file)).unwrap_or_default();
 
         let own = kustomization::read(&text).unwrap_or_default();
         let of_owner = |field: &str| manifests.overlay.get(field).map(string).filter(|affix| !affix.is_empty());
@@ -127,7 +128,7 @@ impl<'a> PatchingOwner<'a> {
         let name = json::name(object);
         let name = name.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix)).unwrap_or(name);
 
-        let documents = input_documents(self.lookup, &[&Build::Manifests(manifests.clone())], &[kind]);
+        let documents = input_documents(subject.catalog, snapshot, &[&Build::Manifests(manifests.clone())], &[kind]);
         let defined = documents.iter().filter(|one| one.value["kind"] == kind).map(|one| json::name(&one.value));
         let original =
             defined.filter(|own| may_become(own, name)).max_by_key(|own| own.len()).filter(|own| *own != name);
@@ -143,6 +144,7 @@ impl<'a> PatchingOwner<'a> {
 
     /// The paths lead to the entry.
     fn with_entry(self, list: &[Segment], entry: &Value) -> Vec<Added> {
+        let Scope { subject, snapshot, .. } = self.scope;
         let stage = &self.resolved.parents[self.stage];
         // An `ApplicationSet` generates it.
         if !stage.output.objects.iter().any(|object| self.pipeline.hops[self.stage].owner.is(object)) {
@@ -150,19 +152,19 @@ impl<'a> PatchingOwner<'a> {
         }
 
         let builds = self.resolved.builds().take(self.stage + 1).collect::<Vec<_>>();
-        let documents = input_documents(self.lookup, &builds, &[string(&stage.owner["kind"]), "/spec"]);
+        let documents = input_documents(subject.catalog, snapshot, &builds, &[string(&stage.owner["kind"]), "/spec"]);
         let mut all =
             documents.iter().filter_map(|document| self.in_document(document, list, entry)).collect::<Vec<_>>();
 
         let (operation, in_operation) = self.operation_adding(list, entry);
         let in_patch = [vec![Segment::Index(0)], in_operation].concat();
         let operations = json!([operation]);
-        let in_overlay = patches::new_json_patch(self.lookup, &stage.build, &stage.owner, &operations);
+        let in_overlay = patches::new_json_patch(self.scope, &stage.build, &stage.owner, &operations);
         let parent = self.stage.checked_sub(1).map(|stage| Self { stage, ..self });
         let in_parent = parent.map(|parent| parent.with_patch(&stage.owner, &operations)).unwrap_or_default();
         all.extend(in_overlay.into_iter().chain(in_parent).map(|added| added.below(&in_patch)));
 
-        all.retain(|added| added.setup.keys().all(|file| !is_marked(self.lookup.snapshot, file)));
+        all.retain(|added| added.setup.keys().all(|file| !is_marked(snapshot, file)));
         all
     }
 
@@ -195,8 +197,8 @@ impl<'a> PatchingOwner<'a> {
     fn appended(self, document: &SourceDocument, list: &[Segment], item: &Value) -> Option<Added> {
         let file = &document.file;
         let path = [&document.path, list].concat();
-        let layout = self.lookup.subject.catalog.layout_near(file);
-        let text = path::append(&self.lookup.snapshot.text(file)?, &path, std::slice::from_ref(item), layout).ok()?;
+        let layout = self.scope.subject.catalog.layout_near(file);
+        let text = path::append(&self.scope.snapshot.text(file)?, &path, std::slice::from_ref(item), layout).ok()?;
 
         let position = Segment::Index(items(json::get(&document.value, list)).len());
         Some(Added { setup: [(file.clone(), text)].into(), file: file.clone(), path }.below(&[position]))

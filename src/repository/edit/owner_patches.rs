@@ -7,12 +7,12 @@ use super::generated::is_marked;
 use super::locations::{EditLocation, Preference, values_prefixes};
 use super::owner_entries::{Added, PatchingOwner};
 use super::patches::{Addition, addition_for, guard};
+use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::{Segment, Shape};
 use crate::repository::discovery::application_set::{expand, is_application_set};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::owner::application_sources;
 use crate::repository::files::{child, folder};
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json;
 use crate::repository::render::build::Build;
 
@@ -26,11 +26,14 @@ impl Added {
     }
 }
 
-/// The owner that deploys the workload's manifest or, for a chart, the object with its inline values.
-fn patching_owner<'a>(lookup: &'a Lookup<'a>, selected: &'a Source) -> Option<PatchingOwner<'a>> {
-    let Source { pipeline, resolved, .. } = selected;
-    let below = if matches!(resolved.leaf, Build::Helm(_)) { 2 } else { 1 };
-    Some(PatchingOwner { lookup, pipeline, resolved, stage: resolved.parents.len().checked_sub(below)? })
+/// The innermost owner that can patch what holds the resources.
+fn patching_owner(scope: Scope<'_>) -> Option<PatchingOwner<'_>> {
+    let resolved = &scope.source.resolved;
+    let last = resolved.parents.len().checked_sub(1)?;
+
+    // Patches do not reach into a chart. The chart's owner has its values, and the owner before that one patches them.
+    let stage = if matches!(resolved.leaf, Build::Helm(_)) { last.checked_sub(1)? } else { last };
+    Some(PatchingOwner { scope, pipeline: &scope.source.pipeline, resolved, stage })
 }
 
 fn merge_patch(object: &Value) -> Value {
@@ -38,16 +41,17 @@ fn merge_patch(object: &Value) -> Value {
 }
 
 /// In the entry that has resources of the workload, or else in a new one.
-pub(super) fn for_container(lookup: &Lookup<'_>, selected: &Source, container: &str) -> Vec<EditLocation> {
-    let Some((owner, workload)) = patching_owner(lookup, selected).zip(selected.rendered.as_ref()) else {
+pub(super) fn for_container(scope: Scope<'_>, desired: &ContainerResources, container: &str) -> Vec<EditLocation> {
+    let Scope { subject, snapshot, source } = scope;
+    let Some((owner, workload)) = patching_owner(scope).zip(source.rendered.as_ref()) else {
         return Vec::new();
     };
-    let Ok(Some(block)) = lookup.subject.resources_path(workload, container) else { return Vec::new() };
-    let merges_containers = lookup.subject.live.operated.is_none() && lookup.subject.workload.kind.merges_containers();
+    let Ok(Some(block)) = subject.resources_path(workload, container) else { return Vec::new() };
+    let merges_containers = subject.live.operated.is_none() && subject.workload.kind.merges_containers();
 
     let mut locations = Vec::new();
-    let builds = selected.resolved.parents.iter().map(|stage| &stage.build).collect::<Vec<_>>();
-    for entry in input_documents(lookup, &builds, &["patch"]) {
+    let builds = source.resolved.parents.iter().map(|stage| &stage.build).collect::<Vec<_>>();
+    for entry in input_documents(subject.catalog, snapshot, &builds, &["patch"]) {
         let is_own = entry.names(workload) && entry.value.to_string().contains("resources");
         let lacks_container = json::containers(&entry.value).all(|(_, one)| one["name"] != container);
         let addition = if entry.value.is_array() { Addition::Operations } else { Addition::Container };
@@ -59,7 +63,7 @@ pub(super) fn for_container(lookup: &Lookup<'_>, selected: &Source, container: &
         }
     }
 
-    let addition = if merges_containers { addition_for(lookup, workload, container) } else { Addition::Operations };
+    let addition = if merges_containers { addition_for(desired, workload, container) } else { Addition::Operations };
     let patch = match guard(workload, &block) {
         _ if addition == Addition::Container => merge_patch(workload),
         Some(test) => json!([test]),
@@ -72,8 +76,8 @@ pub(super) fn for_container(lookup: &Lookup<'_>, selected: &Source, container: &
 }
 
 /// In a new entry that patches the inline values of a `HelmRelease` or an Application.
-pub(super) fn for_values(lookup: &Lookup<'_>, selected: &Source, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
-    let Some((owner, last)) = patching_owner(lookup, selected).zip(selected.resolved.parents.last()) else {
+pub(super) fn for_values(scope: Scope<'_>, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
+    let Some((owner, last)) = patching_owner(scope).zip(scope.source.resolved.parents.last()) else {
         return Vec::new();
     };
     let Some(path) = mergeable_path(&last.owner, path) else { return Vec::new() };
@@ -88,15 +92,16 @@ pub(super) fn mergeable_path(owner: &Value, value: &[Segment]) -> Option<Vec<Seg
 }
 
 /// The one change of the repository that would give this environment a place of its own.
-pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &Source) -> Option<String> {
-    if let Some(id) = selected.resolved.leaf.helmfile() {
+pub(crate) fn missing_setup(scope: Scope<'_>) -> Option<String> {
+    let Scope { snapshot, source, .. } = scope;
+    if let Some(id) = source.resolved.leaf.helmfile() {
         return Some(format!(
             "in {}, end each release's values with a file of its own, such as `RELEASE-{{{{ .Environment.Name }}}}.yaml`, and \
              set `missingFileHandler: Warn`; kapr then creates the file",
             id.environment.root
         ));
     }
-    if matches!(&selected.resolved.leaf, Build::Helm(helm) if lookup.source.naming.declares(helm)) {
+    if matches!(&source.resolved.leaf, Build::Helm(helm) if source.naming.declares(helm)) {
         return Some(
             "the last declared file must be this environment's own; check their order, or add a file to both the deploy \
             and the declaration, which kapr then creates"
@@ -104,12 +109,12 @@ pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &Source) -> Option<St
         );
     }
 
-    if let Some(setup) = values_file_for_each_application(lookup, selected) {
+    if let Some(setup) = values_file_for_each_application(scope) {
         return Some(setup);
     }
 
-    let owner = patching_owner(lookup, selected)?;
-    let name = &selected.pipeline.hops[owner.stage].owner;
+    let owner = patching_owner(scope)?;
+    let name = &source.pipeline.hops[owner.stage].owner;
     if owner.lacks_kustomization() {
         let path = &owner.manifests()?.path;
         let path = if path.is_empty() { "the root directory" } else { path };
@@ -118,19 +123,19 @@ pub(crate) fn missing_setup(lookup: &Lookup<'_>, selected: &Source) -> Option<St
         ));
     }
 
-    let file = selected.resolved.parents[owner.stage].build.label();
-    is_marked(lookup.snapshot, &file).then(|| {
+    let file = source.resolved.parents[owner.stage].build.label();
+    is_marked(snapshot, &file).then(|| {
         format!("list the generated {file} in a kustomization.yaml beside it, so that kapr can patch {name} there")
     })
 }
 
 /// For an `ApplicationSet` whose environments share their last values file. Only the name is sure to differ between them.
-fn values_file_for_each_application(lookup: &Lookup<'_>, selected: &Source) -> Option<String> {
-    let owner = lookup.subject.live.owner().filter(|_| matches!(selected.resolved.leaf, Build::Helm(_)))?;
-    let files = lookup.snapshot.files;
+fn values_file_for_each_application(scope: Scope<'_>) -> Option<String> {
+    let owner = scope.subject.live.owner().filter(|_| matches!(scope.source.resolved.leaf, Build::Helm(_)))?;
+    let files = scope.snapshot.files;
 
     for (file, _) in files.texts().filter(|(_, text)| text.contains("ApplicationSet")) {
-        for set in lookup.snapshot.cached_documents(file).iter().filter(|object| is_application_set(object)) {
+        for set in scope.snapshot.cached_documents(file).iter().filter(|object| is_application_set(object)) {
             if !expand(files, set).iter().any(|application| json::name(application) == owner.name) {
                 continue;
             }

@@ -11,13 +11,13 @@ use super::documents::SourceDocument;
 use super::locations::{EditLocation, Preference};
 use super::order::has_other_purpose;
 use super::owner_entries::Added;
-use crate::core::model::resources::Resources;
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::kustomization::{self, Kustomization, PatchEntry, PatchSource};
 use crate::manifest::layout::Layout;
 use crate::manifest::path::{self, Segment, Shape, dotted, json_documents};
 use crate::repository::discovery::catalog::may_become;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::files::{child, folder, is_kustomization, join};
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, key, string};
 use crate::repository::render::build::Build;
 use crate::source::diagnostic::InputError;
@@ -103,7 +103,7 @@ pub(super) fn guard(workload: &Value, block: &[Segment]) -> Option<Value> {
 
 /// A deployed kustomization that includes an object.
 struct Overlay<'a> {
-    lookup: &'a Lookup<'a>,
+    scope: Scope<'a>,
     file: &'a str,
     parsed: Kustomization,
     layout: Layout,
@@ -113,13 +113,13 @@ struct Overlay<'a> {
 }
 
 impl<'a> Overlay<'a> {
-    fn all(lookup: &'a Lookup<'a>, build: &'a Build, documents: &'a [SourceDocument], object: &'a Value) -> Vec<Self> {
+    fn all(scope: Scope<'a>, build: &'a Build, documents: &'a [SourceDocument], object: &'a Value) -> Vec<Self> {
         let Build::Manifests(manifests) = build else { return Vec::new() };
         let (rendered_name, kind) = (json::name(object), &object["kind"]);
-        let definitions = lookup.subject.catalog.definitions(string(kind), rendered_name);
+        let definitions = scope.subject.catalog.definitions(string(kind), rendered_name);
         let overlay = |file: &'a String| {
-            let inputs = lookup.subject.catalog.inputs(&Build::of_file(file));
-            let parsed = kustomization::read(&lookup.snapshot.masked_text(file)).ok()?;
+            let inputs = scope.subject.catalog.inputs(&Build::of_file(file));
+            let parsed = kustomization::read(&scope.snapshot.masked_text(file)).ok()?;
             let name = rendered_name.strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
             let name = name.unwrap_or(rendered_name);
             let mut manifests = documents.iter().rev().map(|document| &document.value);
@@ -129,10 +129,10 @@ impl<'a> Overlay<'a> {
             let identities = original.into_iter().chain([(name, None), (name, json::namespace(object))]).collect();
             let includes_it = inputs.has_remote || definitions.iter().any(|one| inputs.files.contains(*one));
             includes_it.then_some(Self {
-                lookup,
+                scope,
                 file,
                 parsed,
-                layout: lookup.subject.catalog.layout_near(file),
+                layout: scope.subject.catalog.layout_near(file),
                 object,
                 identities,
             })
@@ -142,14 +142,14 @@ impl<'a> Overlay<'a> {
 
     /// The documents of a patch entry that are for this object alone.
     fn own_documents(&self, entry: &PatchEntry) -> Vec<SourceDocument> {
+        let Scope { subject, snapshot, .. } = self.scope;
         let is_object =
             |kind: &str, name: &str| self.object["kind"] == kind && self.identities.iter().any(|(own, _)| *own == name);
         let (file, inline) = match &entry.source {
             PatchSource::File(path) => (join(folder(self.file), path).unwrap_or_default(), None),
             PatchSource::Inline(text) => (self.file.to_owned(), Some(json_documents(text))),
         };
-        let mut documents =
-            self.lookup.subject.catalog.parsed_files.documents(&file, &self.lookup.snapshot.masked_text(&file));
+        let mut documents = subject.catalog.parsed_files.documents(&file, &snapshot.masked_text(&file));
         documents.retain(|SourceDocument { value, .. }| {
             let is_for_it = match &entry.target {
                 Some(target) => target.name.as_ref().is_some_and(|name| {
@@ -160,7 +160,7 @@ impl<'a> Overlay<'a> {
             is_for_it
                 && (value.is_array() || value.is_object())
                 && inline.as_ref().is_none_or(|inline| inline.contains(value))
-                && self.lookup.snapshot.files.link_target(&file).is_none()
+                && snapshot.files.link_target(&file).is_none()
         });
         documents
     }
@@ -173,7 +173,7 @@ impl<'a> Overlay<'a> {
         target: Option<&str>,
         path: &[Segment],
     ) -> Option<EditLocation> {
-        let (snapshot, directory) = (self.lookup.snapshot, folder(self.file));
+        let (snapshot, directory) = (self.scope.snapshot, folder(self.file));
         let mut names = (1..=100)
             .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
         let file_name = names.find(|candidate| !snapshot.has(&child(directory, candidate)))?;
@@ -211,15 +211,15 @@ impl<'a> Overlay<'a> {
 
 /// Locations for a container that the workload's patches do not have yet.
 pub(super) fn for_container(
-    lookup: &Lookup<'_>,
+    scope: Scope<'_>,
     build: &Build,
     documents: &[SourceDocument],
     workload: &Value,
     container: &str,
+    addition: Addition,
 ) -> Vec<EditLocation> {
-    let addition = addition_for(lookup, workload, container);
     let mut locations = Vec::new();
-    for overlay in Overlay::all(lookup, build, documents, workload) {
+    for overlay in Overlay::all(scope, build, documents, workload) {
         for document in overlay.parsed.patches.iter().rev().flat_map(|entry| overlay.own_documents(entry)) {
             if json::containers(&document.value).all(|(_, entry)| entry["name"] != container) {
                 let addition = Some(if document.value.is_array() { Addition::Operations } else { Addition::Container });
@@ -237,15 +237,15 @@ pub(super) fn for_container(
 
 /// How a new patch gets a container. Kustomize moves the containers of a strategic merge patch to the front, which
 /// would change the template.
-pub(super) fn addition_for(lookup: &Lookup<'_>, workload: &Value, container: &str) -> Addition {
+pub(super) fn addition_for(desired: &ContainerResources, workload: &Value, container: &str) -> Addition {
     let is_first = json::resources_path(workload, container).is_some_and(|path| path.contains(&Segment::Index(0)));
-    let would_reorder = lookup.desired.len() > 1 && !is_prefix(workload, lookup);
+    let would_reorder = desired.len() > 1 && !is_prefix(workload, desired);
     if is_first && !would_reorder { Addition::Container } else { Addition::Operations }
 }
 
 /// A new file with these `operations` on an owner, in each overlay that includes it.
-pub(super) fn new_json_patch(lookup: &Lookup<'_>, build: &Build, owner: &Value, operations: &Value) -> Vec<Added> {
-    let overlays = Overlay::all(lookup, build, &[], owner);
+pub(super) fn new_json_patch(scope: Scope<'_>, build: &Build, owner: &Value, operations: &Value) -> Vec<Added> {
+    let overlays = Overlay::all(scope, build, &[], owner);
     let patches = overlays.iter().filter_map(|overlay| {
         let (name, _) = overlay.identities.first()?;
         overlay.new_patch(name, Some(operations), owner["kind"].as_str(), &[])
@@ -254,37 +254,37 @@ pub(super) fn new_json_patch(lookup: &Lookup<'_>, build: &Build, owner: &Value, 
 }
 
 /// Whether the desired containers are the first of their lists, in the order in which they are edited.
-fn is_prefix(workload: &Value, lookup: &Lookup<'_>) -> bool {
+fn is_prefix(workload: &Value, desired: &ContainerResources) -> bool {
     let spec = &json::template(workload)["spec"];
     ["containers", "initContainers"].iter().all(|list| {
         let names = json::items(&spec[list]).iter().map(|entry| string(&entry["name"])).collect::<Vec<_>>();
-        let desired = lookup.desired.keys().map(String::as_str).filter(|name| names.contains(name));
+        let desired = desired.keys().map(String::as_str).filter(|name| names.contains(name));
         names.starts_with(&desired.collect::<Vec<_>>())
     })
 }
 
 /// Locations in a new JSON patch of an object.
 pub(super) fn new_operations(
-    lookup: &Lookup<'_>,
+    scope: Scope<'_>,
     build: &Build,
     documents: &[SourceDocument],
     object: &Value,
 ) -> Vec<EditLocation> {
-    let overlays = Overlay::all(lookup, build, documents, object);
+    let overlays = Overlay::all(scope, build, documents, object);
     let patches = overlays.iter().flat_map(Overlay::new_json_patches);
     patches.map(|location| EditLocation { addition: Some(Addition::Operations), ..location }).collect()
 }
 
 /// Locations at `path` in a new patch of a `HelmRelease` or another custom resource.
 pub(super) fn for_values(
-    lookup: &Lookup<'_>,
+    scope: Scope<'_>,
     build: &Build,
     documents: &[SourceDocument],
     release: &Value,
     path: &[Segment],
     shape: Shape,
 ) -> Vec<EditLocation> {
-    let overlays = Overlay::all(lookup, build, documents, release);
+    let overlays = Overlay::all(scope, build, documents, release);
     let patches = overlays.iter().flat_map(|overlay| overlay.new_merge_patches(path));
     patches.map(|location| EditLocation { shape, ..location }).collect()
 }

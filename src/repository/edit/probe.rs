@@ -13,9 +13,9 @@ use super::entries::{Entries, KeyGroup};
 use super::target::Target;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted};
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::files::{Edits, Snapshot};
-use crate::repository::identify::Source;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, key, last_key, string};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmBuild};
@@ -48,7 +48,7 @@ pub(crate) struct Probe {
 
 /// Renders one release with markers.
 struct Prober<'a> {
-    lookup: &'a Lookup<'a>,
+    subject: Subject<'a>,
     helm: &'a HelmBuild,
     values: &'a Value,
     probe: Probe,
@@ -92,18 +92,20 @@ pub(super) struct Link<'a> {
 
 impl Probe {
     /// Probes the source as it was before any edit, since an edit changes no key.
-    pub(crate) fn of(lookup: &Lookup<'_>, selected: &Source) -> Arc<Self> {
-        let renderer = &lookup.subject.catalog.renderer;
-        let release = lookup.subject.live.release.as_ref();
-        let unedited = Snapshot { edits: &Edits::new(), ..lookup.snapshot };
-        let Ok(resolved) = selected.pipeline.resolve(lookup.subject.catalog, unedited) else { return Arc::default() };
+    pub(crate) fn of(scope: Scope<'_>) -> Arc<Self> {
+        let Scope { subject, snapshot, source } = scope;
+        let renderer = &subject.catalog.renderer;
+        let release = subject.live.release.as_ref();
+        let unedited = Snapshot::unedited(snapshot.files);
+        let Ok(resolved) = source.pipeline.resolve(subject.catalog, unedited) else {
+            return Arc::default();
+        };
         let Build::Helm(helm) = &resolved.leaf else { return Arc::default() };
         let Ok(unpacked) = renderer.chart(unedited, &helm.chart, release) else { return Arc::default() };
 
         let probe = unpacked.chart.probes.get_or_compute(renderer.key(unedited, &resolved.leaf, release), || {
-            let lookup = &Lookup { snapshot: unedited, ..*lookup };
             let values = &renderer.effective_values(unedited, helm, release);
-            let mut prober = Prober { lookup, helm, values, probe: Self::default() };
+            let mut prober = Prober { subject, helm, values, probe: Self::default() };
             prober.probe.unmarked = prober.render(helm.clone());
             prober.try_values(&unpacked.chart.references);
             prober.probe.with_entries = prober.try_entries(&unpacked.chart.template_keys);
@@ -118,12 +120,12 @@ impl Probe {
     }
 
     /// The values paths that set the `desired` keys of a container.
-    pub(crate) fn keys(&self, lookup: &Lookup<'_>, target: &Target, desired: &Resources) -> BTreeSet<Candidate> {
+    pub(crate) fn keys(&self, subject: Subject<'_>, target: &Target, desired: &Resources) -> BTreeSet<Candidate> {
         let mut keys = BTreeSet::new();
         for (key, _) in desired.present() {
-            let first = self.trials.iter().filter_map(|trial| trial.key_of(lookup, target, key)).collect::<Vec<_>>();
+            let first = self.trials.iter().filter_map(|trial| trial.key_of(subject, target, key)).collect::<Vec<_>>();
             let has_own = first.iter().any(|(path, _)| self.own.contains(path));
-            let in_entry = self.with_entries.as_ref().and_then(|trial| trial.key_of(lookup, target, key));
+            let in_entry = self.with_entries.as_ref().and_then(|trial| trial.key_of(subject, target, key));
             keys.extend(in_entry.filter(|_| !has_own).map_or(first, |candidate| vec![candidate]));
         }
         keys
@@ -185,11 +187,7 @@ impl Probe {
 impl Prober<'_> {
     fn render(&mut self, helm: HelmBuild) -> Arc<Output> {
         let build = Build::Helm(helm);
-        let output = self.lookup.subject.catalog.renderer.render(
-            self.lookup.snapshot,
-            &build,
-            self.lookup.subject.live.release.as_ref(),
-        );
+        let output = self.subject.render(Snapshot::unedited(&self.subject.catalog.files), &build);
         self.probe.failures.extend(output.incomplete_reason.is_some().then_some(build));
         output
     }
@@ -285,9 +283,9 @@ impl Trial {
         self.candidates.get(usize::try_from(index).ok()?).filter(|_| first + index * step == amount)
     }
 
-    /// The candidate that sets one request or limit of the lookup's workload.
-    fn key_of(&self, lookup: &Lookup<'_>, target: &Target, key: ResourceKey) -> Option<Candidate> {
-        let workload = &self.output.objects[lookup.subject.workload_index(&self.output.objects)?];
+    /// The candidate that sets one request or limit of the subject's workload.
+    fn key_of(&self, subject: Subject<'_>, target: &Target, key: ResourceKey) -> Option<Candidate> {
+        let workload = &self.output.objects[subject.workload_index(&self.output.objects)?];
         let (path, shape) = self.candidate_behind(key, target.read(workload).get(key)?)?.clone();
         Some((path, if shape == Shape::Resources { shape } else { Shape::Quantity(key) }))
     }

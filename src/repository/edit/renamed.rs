@@ -6,22 +6,22 @@ use super::documents::SourceDocument;
 use super::locations::{EditLocation, Preference, in_json_patch};
 use super::patches::Addition;
 use crate::manifest::path::Shape;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::renames::new_name;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, string};
 use crate::repository::render::build::Build;
 
 /// The locations among the `documents` that the renaming kustomization reads.
 pub(super) fn locations(
-    lookup: &Lookup<'_>,
+    scope: Scope<'_>,
     documents: &[SourceDocument],
     workload: &Value,
     container: &str,
 ) -> Vec<EditLocation> {
     let block = json::resources_path(workload, container).unwrap_or_default();
     let mut locations = Vec::new();
-    for rename in lookup.subject.catalog.renames_to(string(&workload["kind"]), json::name(workload)) {
-        let inputs = lookup.subject.catalog.inputs(&Build::of_file(&rename.kustomization));
+    for rename in scope.subject.catalog.renames_to(string(&workload["kind"]), json::name(workload)) {
+        let inputs = scope.subject.catalog.inputs(&Build::of_file(&rename.kustomization));
         for document in documents.iter().filter(|document| inputs.files.contains(&document.file)) {
             locations.extend(in_json_patch(document, &block, Shape::Resources));
             locations.extend(in_containers(document, workload, container));

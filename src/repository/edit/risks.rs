@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
+use crate::repository::identify::Scope;
 use crate::repository::identify::installed::doubt_about_replaced_values;
 use crate::repository::readers::Relation;
 use crate::repository::readers::trial::{Affected, TrialEdit};
@@ -12,7 +13,6 @@ use crate::repository::readers::trial::{Affected, TrialEdit};
 use crate::core::model::suggestion::Hint;
 
 use crate::repository::consumers::{Consumer, Consumers, EditReach, Usage};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::Edits;
@@ -56,7 +56,7 @@ impl Risks {
         location: &EditLocation,
         followers: BTreeSet<String>,
     ) -> Result<(), PlacementError> {
-        if !followers.is_empty() && !verifier.lookup.options.accepts_followers() {
+        if !followers.is_empty() && !verifier.options.accepts_followers() {
             let file = location.file.clone();
             return Err(PlacementError::ReplacesPods { file, followers: Vec::from_iter(followers) });
         }
@@ -72,10 +72,10 @@ impl Risks {
         consumers: &Consumers,
         file: &str,
     ) -> Result<(), PlacementError> {
-        let Lookup { snapshot, options, .. } = verifier.lookup;
+        let Verifier { scope: Scope { snapshot, .. }, options, .. } = *verifier;
         let literal = consumers.outputs.generator_of(file);
         let script = literal.clone().or_else(|| consumers.outputs.possible_generator_of(snapshot, file));
-        let is_written = if verifier.selected.is_named_by_owner { literal.is_some() } else { script.is_some() };
+        let is_written = if verifier.scope.source.is_named_by_owner { literal.is_some() } else { script.is_some() };
         let tool = marked_generator(snapshot, file);
         if is_marked(snapshot, file) || is_written && !options.allow_shared {
             return Err(PlacementError::Generated { file: file.to_owned(), generator: script.or(tool) });
@@ -90,20 +90,13 @@ impl Risks {
 
     pub(super) fn check_against_release(
         &mut self,
-        Verifier { lookup, selected, .. }: &Verifier<'_>,
+        &Verifier { scope, options, .. }: &Verifier<'_>,
         edits: &Edits,
         file: &String,
     ) -> Result<(), PlacementError> {
-        let merge_base = lookup.options.take_out.as_ref().map(|take_out| &take_out.base_files);
-        self.doubts = self.doubts.clone().with(doubt_about_replaced_values(
-            lookup.subject,
-            lookup.snapshot,
-            selected,
-            edits,
-            file,
-            merge_base,
-        ));
-        self.doubts.check(selected.basis, lookup.subject.workload, file)
+        let merge_base = options.take_out.as_ref().map(|take_out| &take_out.base_files);
+        self.doubts = self.doubts.clone().with(doubt_about_replaced_values(scope, edits, file, merge_base));
+        self.doubts.check(scope.source.basis, scope.subject.workload, file)
     }
 
     /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment. One that
@@ -114,19 +107,13 @@ impl Risks {
         consumers: &Consumers,
         trial: &TrialEdit<'_>,
     ) -> Result<(), PlacementError> {
-        let id = verifier.selected.resolved.leaf.helmfile();
-        let own = verifier
-            .lookup
-            .subject
-            .catalog
-            .helmfiles
-            .releases
-            .iter()
-            .find(|release| id.is_some_and(|id| release.is(id)));
+        let Scope { subject, source, .. } = verifier.scope;
+        let id = source.resolved.leaf.helmfile();
+        let own = subject.catalog.helmfiles.releases.iter().find(|release| id.is_some_and(|id| release.is(id)));
         if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
             self.doubts.add(Doubt::UnknownHelmfileTarget { field, root: release.environment.root.clone() });
         }
-        let mut affected = trial.affected(verifier.lookup.options.allow_shared);
+        let mut affected = trial.affected(verifier.options.allow_shared);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
         for Affected { file, name: label, unrendered_reason, relation, workloads } in affected {
             let doubt = match &relation {
@@ -146,14 +133,14 @@ impl Risks {
                 Some(reason) => format!("an input of {label}, which cannot be rendered: {reason}"),
                 None => label.clone(),
             };
-            if !verifier.lookup.options.allow_shared {
+            if !verifier.options.allow_shared {
                 return Err(PlacementError::Shared { file, other });
             }
             if unrendered_reason.is_some() {
                 self.doubts.add(Doubt::EnvironmentNotRendered { environment: label });
             }
             // The name of an environment stands for its copy of this workload.
-            let own = &verifier.lookup.subject.workload;
+            let own = &subject.workload;
             if workloads.iter().all(|name| *name == format!("{} {}", own.kind.name(), own.name)) {
                 self.shared_with.insert(other);
             } else {
@@ -170,17 +157,17 @@ impl Risks {
         consumers: &Consumers,
         trial: &TrialEdit<'_>,
     ) -> Result<(), PlacementError> {
-        let Verifier { lookup, selected, .. } = verifier;
+        let Verifier { scope, options, .. } = *verifier;
         let differs = |build: &Build| match trial.build_differs(build) {
             Ok(true) => EditReach::Changed,
             Ok(false) => EditReach::Unchanged,
             Err(_) => EditReach::Unknown,
         };
         for file in trial.edited {
-            let mut found = consumers.of(lookup, selected, file, &differs);
+            let mut found = consumers.of(scope, file, &differs);
             found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));
             for consumer in found {
-                if consumer.usage > Usage::MayWrite && !lookup.options.allow_shared {
+                if consumer.usage > Usage::MayWrite && !options.allow_shared {
                     return Err(PlacementError::Consumed { file: (*file).to_owned(), consumer });
                 }
                 if consumer.usage == Usage::DeploysElsewhere {

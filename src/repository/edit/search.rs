@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::forecast::EditForecast;
 use super::locations::{EditLocation, Preference};
 use super::order::is_unsynced;
 use super::risks::Risks;
@@ -19,16 +20,16 @@ use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::Shape;
 use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::{DeployMethod, health_check};
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::doubt::Doubts;
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
+use crate::repository::identify::Scope;
 use crate::repository::ignore_rule::IgnoreRule;
-use crate::repository::live::OwnerKind;
+use crate::repository::live::{LiveSource, OwnerKind};
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::build::Build;
-use crate::repository::{CONFIG_FILE, NamedBy, json};
+use crate::repository::{CONFIG_FILE, NamedBy, PlacementOptions, json};
 
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -86,62 +87,66 @@ struct Search<'a> {
 }
 
 /// Finds the edit that gives a workload its desired resources. Writes nothing to the work tree.
-pub(crate) fn place(lookup: Lookup<'_>, consumers: &Consumers) -> Result<Placement, PlacementError> {
-    let Lookup { source: selected, desired, .. } = lookup;
-    let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
-    let output = lookup.render(lookup.snapshot, &leaf);
+pub(crate) fn place(
+    scope @ Scope { subject, snapshot, source }: Scope<'_>,
+    desired: &ContainerResources,
+    options: &PlacementOptions,
+    forecast: Option<&EditForecast>,
+    consumers: &Consumers,
+) -> Result<Placement, PlacementError> {
+    let mut verifier = Verifier { forecast, ..Verifier::new(scope, options) };
+    let leaf = narrow(subject.catalog, &source.resolved.leaf, &subject.definitions());
+    let output = verifier.render(snapshot, &leaf);
 
     // The rendered workload, or the values of a chart that cannot be rendered.
-    let object = match (&selected.rendered, &leaf) {
-        (None, Build::Helm(helm)) => lookup.subject.catalog.renderer.effective_values(
-            lookup.snapshot,
-            helm,
-            lookup.subject.live.release.as_ref(),
-        ),
+    let object = match (&source.rendered, &leaf) {
+        (None, Build::Helm(helm)) => subject.effective_values(snapshot, helm),
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
     let path_of = |name: &String| {
-        Ok((name.clone(), Target::find(&lookup, selected, &object, name, output.incomplete_reason.as_deref())?))
+        Ok((name.clone(), Target::find(scope, desired, &object, name, output.incomplete_reason.as_deref())?))
     };
-    let targets = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
-    let mut verifier = Verifier { lookup, selected, targets, goal: ContainerResources::new() };
+    verifier.targets = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
-    let doubts = doubts::about_source(&lookup, selected, &output, &current);
-    doubts.check(selected.basis, lookup.subject.workload, &selected.pipeline.label())?;
-    let desired = &without_implied_requests(&lookup, &current);
+    let doubts = doubts::about_source(scope, desired, options, &output, &current);
+    doubts.check(source.basis, subject.workload, &source.pipeline.label())?;
+    let desired = &without_implied_requests(subject.live, desired, &current);
     for ((name, target), original) in desired.iter().zip(current.values()) {
         if let Some(reason) = request_above_limit_message(name, original, target) {
-            return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
+            return Err(PlacementError::AboveLimit { origin: source.pipeline.label(), reason });
         }
         verifier.goal.insert(name.clone(), original.overlaid(target));
         let changed = target.changes_from(original);
         if !changed.is_empty() {
-            let (workload, container) = (lookup.subject.workload.to_string(), name.clone());
+            let (workload, container) = (subject.workload.to_string(), name.clone());
             changes.push(InjectedChange { workload, container, before: *original, changed });
         }
     }
-    let edits = lookup.snapshot.edits.clone();
+    let edits = snapshot.edits.clone();
     // Without a way to tell them apart, each of these Helmfile environments gets the edit.
-    let twins = selected.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
+    let twins = source.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
     let mut risks = Risks { doubts, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
     risks.check_operated(&verifier, &changes)?;
     let mut search = Search { verifier: &verifier, consumers, desired, edits, current: current.clone(), risks };
-    let mut containers = desired.keys().filter(|_| !lookup.options.only_reads);
+    let mut containers = desired.keys().filter(|_| !options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
 
     let is_unrendered = matches!(leaf, Build::Helm(_)) && output.incomplete_reason.is_some();
-    Ok(Placement { is_unrendered, ..search.into_placement(&leaf, current, changes) }
-        .with_unread_inputs(&lookup, selected))
+    Ok(Placement { is_unrendered, ..search.into_placement(&leaf, current, changes) }.with_unread_inputs(scope, desired))
 }
 
 /// The desired values that the source must spell out. A request that only the live template has would outlast a deploy,
 /// or comes from a chart's defaults, so it does not follow its limit.
-fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -> ContainerResources {
-    let mut desired = lookup.desired.clone();
+fn without_implied_requests(
+    source: &LiveSource,
+    desired: &ContainerResources,
+    current: &ContainerResources,
+) -> ContainerResources {
+    let mut desired = desired.clone();
     for (name, values) in &mut desired {
-        let live = json::container_resources(lookup.subject.live.with_pods(), name).unwrap_or_default();
+        let live = json::container_resources(source.with_pods(), name).unwrap_or_default();
         // An operator may drop its defaults once the block has any value.
-        if lookup.subject.live.operated.is_some() && current[name].is_empty() {
+        if source.operated.is_some() && current[name].is_empty() {
             *values = live.overlaid(values);
         }
         *values = values.without_requests_implied_by(&[current[name], live]);
@@ -152,57 +157,52 @@ fn without_implied_requests(lookup: &Lookup<'_>, current: &ContainerResources) -
 impl Search<'_> {
     /// `leaf`: the build that renders the workload. `current`: what it has without the edit.
     fn into_placement(self, leaf: &Build, current: ContainerResources, changes: Vec<InjectedChange>) -> Placement {
-        let Verifier { lookup, selected, .. } = self.verifier;
+        let scope = self.verifier.scope;
         let doubts = self.risks.all_doubts();
         let mut files = self.edits;
-        files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
+        files.retain(|file, text| scope.snapshot.edits.get(file) != Some(text));
         let original_files =
-            files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
+            files.keys().filter_map(|file| Some((file.clone(), scope.snapshot.text(file)?.into_owned()))).collect();
         let mut values_files = if let Build::Helm(helm) = leaf { helm.files.clone() } else { Vec::new() };
-        values_files.retain(|file| files.contains_key(file) && lookup.snapshot.files.has(file));
-        let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([leaf]);
+        values_files.retain(|file| files.contains_key(file) && scope.snapshot.files.has(file));
+        let builds = scope.source.resolved.parents.iter().map(|stage| &stage.build).chain([leaf]);
         // Git reports the changes in a submodule as those of its directory.
-        let in_git = |file: String| lookup.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
-        let inputs = builds.flat_map(|build| lookup.subject.catalog.inputs(build).ordered.clone()).map(in_git);
+        let in_git = |file: String| scope.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
+        let inputs = builds.flat_map(|build| scope.subject.catalog.inputs(build).ordered.clone()).map(in_git);
         let has_saved_overlay =
-            lookup.source.naming.file.is_some() && lookup.source.naming.named_by != Some(NamedBy::Flags);
+            scope.source.naming.file.is_some() && scope.source.naming.named_by != Some(NamedBy::Flags);
         let declaration =
-            (lookup.source.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
-        let unsynced =
-            files.keys().filter(|file| is_unsynced(lookup, selected, file)).cloned().collect::<BTreeSet<_>>();
+            (scope.source.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
+        let unsynced = files.keys().filter(|file| is_unsynced(scope, file)).cloned().collect::<BTreeSet<_>>();
         // Only the live Application shows that no other repository syncs it.
         let needs_only_apply =
-            !files.is_empty() && unsynced.len() == files.len() && !lookup.subject.live.owners.is_empty();
+            !files.is_empty() && unsynced.len() == files.len() && !scope.subject.live.owners.is_empty();
         Placement {
             inputs: Arc::new(
-                inputs.chain(lookup.subject.override_files(&selected.resolved)).chain(declaration).collect(),
+                inputs.chain(scope.subject.override_files(&scope.source.resolved)).chain(declaration).collect(),
             ),
-            deploy: if needs_only_apply {
-                DeployMethod::of_owner(selected)
-            } else {
-                DeployMethod::of(lookup, selected, leaf)
-            },
-            health_check: health_check(lookup, selected, &files.keys().cloned().collect()),
+            deploy: if needs_only_apply { DeployMethod::of_owner(scope.source) } else { DeployMethod::of(scope, leaf) },
+            health_check: health_check(scope, &files.keys().cloned().collect()),
             files,
             original_files,
             values_files,
             ignore_rule: IgnoreRule::of_live(
-                lookup.subject.live,
+                scope.subject.live,
                 &changes.iter().map(|one| (one.container.clone(), one.changed)).collect(),
             ),
             current,
             changes,
             unread: Vec::new(),
             doubts,
-            path_behind_plugin: lookup.subject.path_behind_plugin(leaf),
+            path_behind_plugin: scope.subject.path_behind_plugin(leaf),
             is_unrendered: false,
             shared_with: self.risks.shared_with.into_iter().map(Hint::from).chain(self.risks.side_effects).collect(),
             followers: self.risks.followers,
             unknown_consumers: self.risks.unknown_consumers,
             unsynced,
             is_schema_unchecked: false,
-            custom_resource: lookup.subject.live.operated.as_ref().map(|operated| operated.owner.clone()),
-            source: Some(selected.pipeline.clone()),
+            custom_resource: scope.subject.live.operated.as_ref().map(|operated| operated.owner.clone()),
+            source: Some(scope.source.pipeline.clone()),
         }
     }
 
@@ -216,7 +216,7 @@ impl Search<'_> {
         if self.remaining(container).is_empty() {
             return Ok(());
         }
-        let renderer = &self.verifier.lookup.subject.catalog.renderer;
+        let renderer = &self.verifier.scope.subject.catalog.renderer;
         // Discard failures from before this search.
         renderer.take_transient_failure();
         let (locations, start) = (self.locations(container), self.clone());
@@ -237,7 +237,7 @@ impl Search<'_> {
 
     fn edits_unsynced_file(&self, start: &Self) -> bool {
         let mut edited = self.edits.iter().filter(|(file, text)| start.edits.get(*file) != Some(text));
-        edited.any(|(file, _)| is_unsynced(&self.verifier.lookup, self.verifier.selected, file))
+        edited.any(|(file, _)| is_unsynced(self.verifier.scope, file))
     }
 
     /// Tries the locations in order until the container has its values. Returns the index of the first that was edited.
@@ -247,9 +247,9 @@ impl Search<'_> {
         container: &str,
         probe_failure: Option<String>,
     ) -> Result<usize, PlacementError> {
-        let (renderer, mut refusal) = (&self.verifier.lookup.subject.catalog.renderer, self.no_effect(container));
+        let (renderer, mut refusal) = (&self.verifier.scope.subject.catalog.renderer, self.no_effect(container));
         let incomplete = |search: &Self, reason| {
-            let (container, origin) = (container.to_owned(), search.verifier.selected.pipeline.label());
+            let (container, origin) = (container.to_owned(), search.verifier.scope.source.pipeline.label());
             PlacementError::IncompleteSearch { container, origin, reason }
         };
         // A failed probe may have hidden the values key.
@@ -273,7 +273,7 @@ impl Search<'_> {
                 (Ok(()), _) if self.remaining(container) != before => first = first.or(Some(index)),
                 (Err(error), _) if error.is_overwritten() => {
                     // Without an owner, the script may be what deploys the workload, and need not read a patch.
-                    if !self.verifier.selected.is_named_by_owner {
+                    if !self.verifier.scope.source.is_named_by_owner {
                         return Err(error);
                     }
                     if !needs_patch {
@@ -304,7 +304,7 @@ impl Search<'_> {
 
     /// Whether a location is in a kustomization or its patches, as opposed to another layer of Helm values.
     fn is_patch(&self, location: &EditLocation) -> bool {
-        let resolved = &self.verifier.selected.resolved;
+        let resolved = &self.verifier.scope.source.resolved;
         let owner = resolved.parents.last().and_then(|stage| OwnerKind::of(&stage.owner));
         matches!(resolved.leaf, Build::Manifests(_))
             || owner == Some(OwnerKind::HelmRelease)
@@ -313,32 +313,34 @@ impl Search<'_> {
 
     /// The refusal if no location changes the container.
     fn no_effect(&self, name: &str) -> PlacementError {
-        let (Verifier { lookup, selected, .. }, container) = (self.verifier, name.to_owned());
-        if selected.resolved.leaf.helmfile().is_none() && !selected.twins.is_empty() {
-            let all = [&selected.pipeline].into_iter().chain(&selected.twins);
+        let scope = self.verifier.scope;
+        let container = name.to_owned();
+        if scope.source.resolved.leaf.helmfile().is_none() && !scope.source.twins.is_empty() {
+            let all = [&scope.source.pipeline].into_iter().chain(&scope.source.twins);
             let (origins, files) = all.map(|pipeline| (pipeline.label(), pipeline.root.label())).unzip();
-            return PlacementError::Ambiguous { workload: lookup.subject.workload.clone(), origins, files };
+            return PlacementError::Ambiguous { workload: scope.subject.workload.clone(), origins, files };
         }
         let sets_resources = |file: &String| {
-            let text = lookup.snapshot.masked_text(file).to_lowercase();
+            let text = scope.snapshot.masked_text(file).to_lowercase();
             ["cpu", "memory", "resources"].iter().any(|keyword| text.contains(keyword))
         };
-        if let Some(file) = lookup.subject.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
+        if let Some(file) = scope.subject.override_files(&scope.source.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
         }
-        let origin = match (lookup.source.naming.values_paths.get(name), lookup.source.naming.values_file.as_ref()) {
+        let origin = match (scope.source.naming.values_paths.get(name), scope.source.naming.values_file.as_ref()) {
             (Some(path), Some(file)) => format!("{path} of {file}"),
-            _ => selected.pipeline.label(),
+            _ => scope.source.pipeline.label(),
         };
-        let is_hard_coded = !lookup.source.naming.values_paths.contains_key(name)
-            && is_hard_coded(lookup, &selected.resolved.leaf, &self.current[name]);
+        let is_hard_coded = !scope.source.naming.values_paths.contains_key(name)
+            && is_hard_coded(scope, &scope.source.resolved.leaf, &self.current[name]);
         PlacementError::NoEffect { container, origin, is_hard_coded }
     }
 
     fn locations(&self, container: &str) -> Vec<EditLocation> {
         candidates::in_order(
             self.verifier,
-            &self.edits,
+            Snapshot { edits: &self.edits, ..self.verifier.scope.snapshot },
+            self.desired,
             container,
             &self.current[container],
             &self.remaining(container),
@@ -358,19 +360,19 @@ impl Search<'_> {
         while !values.is_empty() {
             let write = Write { location, container, current: self.current[container], values, kept: kept.clone() };
             let edits = write.after(self.verifier, &self.edits)?;
-            let lookup = &self.verifier.lookup;
-            if let (Some(forecast), Target::Block(block)) = (lookup.forecast, &self.verifier.targets[container]) {
-                let snapshot = Snapshot { edits: &self.edits, ..lookup.snapshot };
-                forecast.expect(&Lookup { snapshot, ..*lookup }, &write, &edits, block);
+            let Scope { subject, snapshot, .. } = self.verifier.scope;
+            if let (Some(forecast), Target::Block(block)) = (self.verifier.forecast, &self.verifier.targets[container])
+            {
+                forecast.expect(subject, Snapshot { edits: &self.edits, ..snapshot }, &write, &edits, block);
             }
 
-            let base = lookup.snapshot.edits;
+            let base = snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (rendered, side_effects, followers) = match self.verifier.check(&edits, &edited) {
                 EditVerdict::Clean { resources, side_effects, followers } => (resources, side_effects, followers),
                 EditVerdict::Broken => return Ok(()),
                 EditVerdict::Invalid => {
-                    return Err(PlacementError::SchemaMismatch { origin: self.verifier.selected.pipeline.label() });
+                    return Err(PlacementError::SchemaMismatch { origin: self.verifier.scope.source.pipeline.label() });
                 }
                 // Some charts drop their default or preset once any key is set, so retry with the whole block.
                 EditVerdict::SideEffect { blocks, .. } if can_write_whole_block && blocks.contains(container) => {
@@ -400,7 +402,7 @@ impl Search<'_> {
                     risks.check_generated(self.verifier, self.consumers, file)?;
                 }
                 risks.check_against_release(self.verifier, &edits, &location.file)?;
-                let trial = TrialEdit::new(self.verifier.readers(), &edits, &edited);
+                let trial = TrialEdit::new(self.verifier.scope, &edits, &edited);
                 risks.check_other_environments(self.verifier, self.consumers, &trial)?;
                 risks.check_consumers(self.verifier, self.consumers, &trial)?;
                 risks.side_effects = side_effects;

@@ -11,13 +11,12 @@ use super::target::Target;
 use crate::core::model::resources::{ContainerResources, Setting, Slot, format_values};
 use crate::manifest::inject::InjectedChange;
 use crate::manifest::removal::candidates;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
 use crate::repository::followers;
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::Build;
 
@@ -42,8 +41,7 @@ struct State {
 }
 
 struct Remover<'a> {
-    lookup: Lookup<'a>,
-    selected: &'a Source,
+    scope: Scope<'a>,
     take_out: &'a TakeOut,
     /// The chart generates a password in each render, and may put its checksum into an annotation.
     is_random: bool,
@@ -51,49 +49,46 @@ struct Remover<'a> {
 
 /// Removes what it can, and then has `place` write the remaining values.
 pub(crate) fn then_place(
-    lookup: Lookup<'_>,
-    selected: &Source,
+    scope: Scope<'_>,
+    desired: &ContainerResources,
     take_out: &TakeOut,
     place: impl Fn(Snapshot<'_>, &ContainerResources) -> Result<Placement, PlacementError>,
 ) -> Result<Placement, PlacementError> {
-    let is_random = matches!(selected.resolved.leaf, Build::Helm(_)) && {
-        let Lookup { subject: Subject { catalog, live, .. }, snapshot, .. } = lookup;
-        let output = catalog.renderer.render(snapshot, &selected.resolved.leaf, live.release.as_ref());
-        catalog.renderer.render_again(snapshot, &selected.resolved.leaf, live.release.as_ref(), &output).objects
-            != output.objects
+    let Scope { subject, snapshot, source } = scope;
+    let leaf = &source.resolved.leaf;
+    let is_random = matches!(leaf, Build::Helm(_)) && {
+        let output = subject.render(snapshot, leaf);
+        subject.render_again(snapshot, leaf, &output) != output.objects
     };
-    let remover = Remover { lookup, selected, take_out, is_random };
-    let first = remover.render(lookup.snapshot.edits.clone());
+    let remover = Remover { scope, take_out, is_random };
+    let first = remover.render(snapshot.edits.clone());
     let last = std::iter::successors(first.clone(), |state| remover.next(state)).last();
-    let has_no_replacement = |one: &Setting| lookup.desired.amount(&one.slot).is_none();
+    let has_no_replacement = |one: &Setting| desired.amount(&one.slot).is_none();
     let stays = |one: &Setting| has_no_replacement(one) && last.as_ref().is_none_or(|last| last.values.has(one));
     let stuck: ContainerResources = take_out.rejected.settings().filter(stays).collect();
     if !stuck.is_empty() {
-        return Err(PlacementError::Unremovable {
-            workload: lookup.subject.workload.clone(),
-            values: format_values(&stuck),
-        });
+        return Err(PlacementError::Unremovable { workload: subject.workload.clone(), values: format_values(&stuck) });
     }
-    let Some((first, last)) = first.zip(last) else { return place(lookup.snapshot, lookup.desired) };
+    let Some((first, last)) = first.zip(last) else { return place(snapshot, desired) };
     // The default of a chart that is not rendered must not be written out again.
     let is_restored =
         |one: &Setting| first.values.amount(&one.slot) != last.values.amount(&one.slot) && take_out.base.has(one);
-    let desired = &lookup.desired.settings().filter(|one| !is_restored(one)).collect();
-    let mut placement = place(Snapshot { edits: &last.edits, ..lookup.snapshot }, desired)?;
+    let remaining = &desired.settings().filter(|one| !is_restored(one)).collect();
+    let mut placement = place(Snapshot { edits: &last.edits, ..scope.snapshot }, remaining)?;
     for (file, edited) in &mut placement.files {
-        if let Some((base, current)) = take_out.base_files.get(file).zip(lookup.snapshot.text(file)) {
+        if let Some((base, current)) = take_out.base_files.get(file).zip(snapshot.text(file)) {
             *edited = spelling::as_in_base(base, &current, edited);
         }
     }
-    for (file, text) in last.edits.iter().filter(|(file, text)| lookup.snapshot.edits.get(*file) != Some(text)) {
+    for (file, text) in last.edits.iter().filter(|(file, text)| snapshot.edits.get(*file) != Some(text)) {
         placement.files.entry(file.clone()).or_insert_with(|| text.clone());
-        placement.original_files.extend(lookup.snapshot.text(file).map(|text| (file.clone(), text.into_owned())));
+        placement.original_files.extend(snapshot.text(file).map(|text| (file.clone(), text.into_owned())));
     }
     for (container, before) in first.values.iter().filter(|(name, before)| last.values.get(*name) != Some(before)) {
-        let changed = lookup.desired.get(container).map(|values| values.changes_from(before)).unwrap_or_default();
+        let changed = desired.get(container).map(|values| values.changes_from(before)).unwrap_or_default();
         placement.changes.retain(|change| change.container != *container);
         placement.changes.push(InjectedChange {
-            workload: lookup.subject.workload.to_string(),
+            workload: subject.workload.to_string(),
             container: container.clone(),
             before: *before,
             changed,
@@ -109,7 +104,7 @@ impl Remover<'_> {
         let left = rejected.settings().filter(|one| state.values.has(one)).collect::<Vec<_>>();
         let is_rejected =
             |text: &str| left.iter().any(|one| json::quantity(one.slot.key, &text.into()) == Some(one.amount));
-        let snapshot = Snapshot { edits: &state.edits, ..self.lookup.snapshot };
+        let snapshot = Snapshot { edits: &state.edits, ..self.scope.snapshot };
         let mut attempts = base_files.iter().flat_map(|(file, base)| {
             let texts = candidates(&snapshot.text(file).unwrap_or_default(), base, &is_rejected);
             texts.into_iter().flat_map(move |text| self.with_text(snapshot, file, text))
@@ -141,7 +136,7 @@ impl Remover<'_> {
         let TakeOut { rejected, base, .. } = self.take_out;
         let is_allowed = |slot: Slot| {
             let amount = after.values.amount(&slot);
-            let is_chart_default = amount.is_none() && self.selected.rendered.is_none();
+            let is_chart_default = amount.is_none() && self.scope.source.rendered.is_none();
             let is_restored = rejected.amount(&slot).is_some() && (amount == base.amount(&slot) || is_chart_default);
             is_restored || amount == before.values.amount(&slot)
         };
@@ -160,19 +155,18 @@ impl Remover<'_> {
     }
 
     fn render(&self, edits: Edits) -> Option<State> {
-        let Lookup { subject: Subject { catalog, live, .. }, .. } = self.lookup;
-        let snapshot = Snapshot { edits: &edits, ..self.lookup.snapshot };
-        let resolved = self.selected.pipeline.resolve(catalog, snapshot).ok()?;
-        let resolved = resolved.comparable_with(&self.selected.resolved, catalog, snapshot);
-        let leaf = narrow(catalog, &resolved.leaf, &self.lookup.subject.definitions());
-        let output = catalog.renderer.render(snapshot, &leaf, live.release.as_ref());
+        let Scope { subject: subject @ Subject { catalog, .. }, source, .. } = self.scope;
+        let snapshot = Snapshot { edits: &edits, ..self.scope.snapshot };
+        let resolved = source.pipeline.resolve(catalog, snapshot).ok()?;
+        let resolved = resolved.comparable_with(&source.resolved, catalog, snapshot);
+        let leaf = narrow(catalog, &resolved.leaf, &subject.definitions());
+        let output = subject.render(snapshot, &leaf);
         let mut objects = output.objects.clone();
-        let (mut own, pattern) = match (&self.selected.rendered, &leaf, &self.selected.resolved.leaf) {
+        let (mut own, pattern) = match (&source.rendered, &leaf, &source.resolved.leaf) {
             (None, Build::Helm(now), Build::Helm(first)) => {
-                let values = |snapshot, helm| catalog.renderer.effective_values(snapshot, helm, live.release.as_ref());
-                (values(snapshot, now), Some(values(self.lookup.snapshot, first)))
+                (subject.effective_values(snapshot, now), Some(subject.effective_values(self.scope.snapshot, first)))
             }
-            _ => (objects.remove(self.lookup.subject.workload_index(&objects)?), None),
+            _ => (objects.remove(subject.workload_index(&objects)?), None),
         };
         // A patch moves its containers to the front.
         let list = [json::template_path(&own), vec![json::key("spec"), json::key("containers")]].concat();
@@ -180,10 +174,10 @@ impl Remover<'_> {
             containers.sort_by_key(|container| container["name"].to_string());
             json::set(&mut own, &list, containers.into());
         }
-        let lookup = Lookup { desired: &self.take_out.rejected, ..self.lookup };
+        let rejected = &self.take_out.rejected;
         let mut values = ContainerResources::new();
-        for name in lookup.desired.keys() {
-            let target = Target::find(&lookup, self.selected, pattern.as_ref().unwrap_or(&own), name, None).ok()?;
+        for name in rejected.keys() {
+            let target = Target::find(self.scope, rejected, pattern.as_ref().unwrap_or(&own), name, None).ok()?;
             values.insert(name.clone(), target.read(&own));
             for path in json::leaves(&own).into_keys().filter(|path| target.key_at(path).is_some()).collect::<Vec<_>>()
             {

@@ -21,11 +21,11 @@ use serde_json::Value;
 use super::flat_keys::{self, FlatKeys};
 use super::locations::{in_values, path_below_layer};
 use super::probe::is_block;
-use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
-use crate::repository::discovery::lookup::Lookup;
+use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, last_key, string};
 use crate::repository::prefer::prefer;
 use crate::repository::render::build::Build;
@@ -41,30 +41,31 @@ pub(crate) enum Target {
 impl Target {
     /// `object`: the rendered workload, or the values of an unrenderable chart.
     pub(crate) fn find(
-        lookup: &Lookup<'_>,
-        selected: &Source,
+        scope: Scope<'_>,
+        desired: &ContainerResources,
         object: &Value,
         container: &str,
         incomplete_reason: Option<&str>,
     ) -> Result<Self, PlacementError> {
-        let (origin, name) = (selected.pipeline.label(), container.to_owned());
-        if selected.rendered.is_some() {
-            return lookup.subject.resources_path(object, container)?.map(Self::Block).ok_or_else(|| {
+        let Scope { subject, source, .. } = scope;
+        let (origin, name) = (source.pipeline.label(), container.to_owned());
+        if source.rendered.is_some() {
+            return subject.resources_path(object, container)?.map(Self::Block).ok_or_else(|| {
                 let present = json::containers(object).map(|(_, entry)| string(&entry["name"]).to_owned()).collect();
                 PlacementError::ContainerNotInSource {
-                    workload: lookup.subject.workload.to_string(),
+                    workload: subject.workload.to_string(),
                     container: name,
                     origin,
                     present,
                 }
             });
         }
-        let live = json::container_resources(lookup.subject.live.with_pods(), container);
+        let live = json::container_resources(subject.live.with_pods(), container);
         let flat = |keys| Self::Flat { keys, live: live.unwrap_or_default() };
-        if let Some(values_path) = lookup.source.naming.values_paths.get(container) {
+        if let Some(values_path) = source.naming.values_paths.get(container) {
             // A `--values-path` starts at the top of the file, which may be above the values.
-            let layers = in_values(lookup, &selected.resolved, &[], Shape::Resources);
-            let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.source.naming.named_file());
+            let layers = in_values(scope, &[], Shape::Resources);
+            let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == source.naming.named_file());
             let is_whole_layer = layers.clone().any(|layer| dotted(&layer.path) == *values_path);
             let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
             let holds_block = |node: &Value| {
@@ -79,19 +80,16 @@ impl Target {
             let origin = format!("{values_path} of {origin}");
             return target.ok_or(PlacementError::NoEffect { container: name, origin, is_hard_coded: false });
         }
-        let conventional = segments(&if lookup.desired.len() == 1 {
-            "resources".to_owned()
-        } else {
-            format!("{container}.resources")
-        });
-        let is_conventional = lookup.source.naming.names_chart() && json::get(object, &conventional).is_object();
+        let conventional =
+            segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
+        let is_conventional = source.naming.names_chart() && json::get(object, &conventional).is_object();
         let mut blocks = Vec::new();
         json::walk(object, &mut Vec::new(), &mut |path, value| {
             blocks.extend(is_block(value).then(|| (path.to_vec(), Self::Block(path.to_vec()))));
         });
         let groups = || flat_keys::groups(object).into_iter().map(|(parent, keys)| (parent, flat(keys))).collect();
-        let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release_name.as_str() } else { "" };
-        let matching = |candidates| only_match(lookup, release, object, container, candidates);
+        let release = if let Build::Helm(helm) = &source.resolved.leaf { helm.release_name.as_str() } else { "" };
+        let matching = |candidates| only_match(subject, desired, release, object, container, candidates);
         let target =
             matching(blocks).or_else(|| matching(groups())).or(is_conventional.then_some(Self::Block(conventional)));
         let reason = incomplete_reason.unwrap_or_default().to_owned();
@@ -125,15 +123,17 @@ impl Target {
 /// The one candidate whose quantities are the live or the desired ones. Its path must contain every part of the
 /// workload's name that is not in the release or chart name, because other workloads may read a more general one.
 fn only_match(
-    lookup: &Lookup<'_>,
+    subject: Subject<'_>,
+    desired: &ContainerResources,
     release_name: &str,
     values: &Value,
     container: &str,
     mut candidates: Vec<(JsonPath, Target)>,
 ) -> Option<Target> {
-    let (live, desired) =
-        (json::container_resources(lookup.subject.live.with_pods(), container)?, &lookup.desired[container]);
-    let (name, chart) = (&lookup.subject.workload.name, lookup.subject.live.label("helm.sh/chart").unwrap_or_default());
+    let live = json::container_resources(subject.live.with_pods(), container)?;
+    let desired = &desired[container];
+    let name = &subject.workload.name;
+    let chart = subject.live.label("helm.sh/chart").unwrap_or_default();
     let common = format!("{release_name}-{chart}");
     let own_tokens = name.split('-').filter(|token| !common.split('-').any(|part| part == *token)).collect::<Vec<_>>();
     candidates.retain(|(path, target)| {

@@ -6,10 +6,9 @@ use super::locations::{EditLocation, Preference};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::chart_template;
 use crate::manifest::path::{Segment, Shape};
-use crate::repository::discovery::lookup::Lookup;
-use crate::repository::discovery::pipeline::ResolvedPipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, child};
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, key};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -22,16 +21,17 @@ fn matching_blocks(text: &str, current: &Resources) -> Vec<usize> {
 }
 
 /// Whether a template of the build's chart has these resources as literals.
-pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resources) -> bool {
+pub(crate) fn is_hard_coded(scope: Scope<'_>, build: &Build, current: &Resources) -> bool {
+    let Scope { subject, snapshot, .. } = scope;
     let Build::Helm(helm) = build else { return false };
-    let unpacked =
-        lookup.subject.catalog.renderer.chart(lookup.snapshot, &helm.chart, lookup.subject.live.release.as_ref());
+    let unpacked = subject.catalog.renderer.chart(snapshot, &helm.chart, subject.live.release.as_ref());
     unpacked
         .is_ok_and(|unpacked| unpacked.chart.templates.iter().any(|text| !matching_blocks(text, current).is_empty()))
 }
 
 /// Locations of the literal blocks in a local chart's templates that equal a container's `current` resources.
-pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &Resources) -> Vec<EditLocation> {
+pub(crate) fn in_templates(scope: Scope<'_>, current: &Resources) -> Vec<EditLocation> {
+    let resolved = &scope.source.resolved;
     let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files: values_files, .. }) = &resolved.leaf else {
         return Vec::new();
     };
@@ -42,10 +42,10 @@ pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, cur
     if may_have_undeclared_releases {
         return Vec::new();
     }
-    let (files, mut locations) = (lookup.snapshot.files, Vec::new());
+    let (files, mut locations) = (scope.snapshot.files, Vec::new());
     let is_unlinked = |file: &&str| files.link_target(file).is_none() && files.links_to(file).is_empty();
     for file in files.under(&child(chart, "templates")).filter(is_unlinked) {
-        for index in matching_blocks(&lookup.snapshot.text(file).unwrap_or_default(), current) {
+        for index in matching_blocks(&scope.snapshot.text(file).unwrap_or_default(), current) {
             let path = vec![Segment::Document(index), key("resources")];
             locations.push(EditLocation::new(file, path, Shape::Resources, Preference::LastResort));
         }

@@ -7,26 +7,27 @@ use serde_json::Value;
 
 use super::changes::Changes;
 use super::copies;
+use super::forecast::EditForecast;
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::suggestion::Hint;
 use crate::manifest::path::Segment;
-use crate::repository::discovery::lookup::Lookup;
 use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::error::{SharedAmounts, Sharer};
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::identify::Source;
+use crate::repository::identify::Scope;
 use crate::repository::json::JsonPath;
 use crate::repository::operated::needs_item;
-use crate::repository::readers::Readers;
 use crate::repository::render::Output;
 use crate::repository::render::build::Build;
-use crate::repository::{followers, json};
+use crate::repository::{PlacementOptions, followers, json};
 
 pub(crate) struct Verifier<'a> {
-    pub lookup: Lookup<'a>,
-    pub selected: &'a Source,
+    pub scope: Scope<'a>,
+    pub options: &'a PlacementOptions,
+    /// Only set while rendering ahead, whose placements are discarded.
+    pub forecast: Option<&'a EditForecast>,
     /// Where each container's resources are in the rendered workload, or in an unrenderable chart's values.
     pub targets: BTreeMap<String, Target>,
     /// The resources that each container must end up with.
@@ -58,34 +59,41 @@ pub(crate) enum EditVerdict {
 }
 
 impl<'a> Verifier<'a> {
-    pub(super) const fn readers(&self) -> Readers<'a> {
-        Readers { subject: self.lookup.subject, snapshot: self.lookup.snapshot, source: self.selected }
+    /// One that expects no change at all.
+    pub(super) fn new(scope: Scope<'a>, options: &'a PlacementOptions) -> Self {
+        Self { scope, options, forecast: None, targets: BTreeMap::new(), goal: ContainerResources::new() }
+    }
+
+    pub(super) fn render(&self, snapshot: Snapshot<'_>, build: &Build) -> Arc<Output> {
+        let predicted = self.forecast.and_then(|forecast| forecast.predict(self.scope.subject, snapshot, build));
+        predicted.unwrap_or_else(|| self.scope.subject.render(snapshot, build))
     }
 
     /// The output of the last build, and the index of the workload in it. If a chart cannot be rendered, its values
     /// stand in for the workload.
     fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
-        let release = self.lookup.subject.live.release.as_ref();
-        if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
-            let values = self.lookup.subject.catalog.renderer.effective_values(snapshot, helm, release);
+        if let (Build::Helm(helm), None) = (build, &self.scope.source.rendered) {
+            let values = self.scope.subject.effective_values(snapshot, helm);
             return (Arc::new(Output::complete(vec![values])), Some(0));
         }
-        let output = self.lookup.render(snapshot, build);
-        let position = self.lookup.subject.workload_index(&output.objects);
+        let output = self.render(snapshot, build);
+        let position = self.scope.subject.workload_index(&output.objects);
         (output, position)
     }
 
     /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
     pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> EditVerdict {
-        let Lookup { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.lookup;
+        let Scope { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.scope;
         let new_tree = Snapshot { edits, ..old_tree };
-        let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return EditVerdict::Broken };
-        let old_pipeline = &self.selected.resolved.comparable_with(&new_pipeline, catalog, old_tree);
-        let focus = self.lookup.subject.definitions().union(edited).copied().collect();
+        let Ok(new_pipeline) = self.scope.source.pipeline.resolve(catalog, new_tree) else {
+            return EditVerdict::Broken;
+        };
+        let old_pipeline = &self.scope.source.resolved.comparable_with(&new_pipeline, catalog, old_tree);
+        let focus = self.scope.subject.definitions().union(edited).copied().collect();
         let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
         let (old_output, _) = self.render_leaf(old_tree, &old_leaf);
-        let has_lost_render = old_pipeline.incomplete_reason() != self.selected.resolved.incomplete_reason()
-            || old_pipeline.leaf != self.selected.resolved.leaf && old_output.incomplete_reason.is_some();
+        let has_lost_render = old_pipeline.incomplete_reason() != self.scope.source.resolved.incomplete_reason()
+            || old_pipeline.leaf != self.scope.source.resolved.leaf && old_output.incomplete_reason.is_some();
         if has_lost_render {
             return EditVerdict::Broken;
         }
@@ -118,16 +126,11 @@ impl<'a> Verifier<'a> {
             index == position && self.is_at_goal(&new.objects[position], path)
                 || old_pipeline.has_owner(&new.objects[index])
         };
-        let rerender = || match self.selected.rendered {
-            Some(_) => {
-                catalog
-                    .renderer
-                    .render_again(old_tree, &old_leaf, self.lookup.subject.live.release.as_ref(), &old_output)
-                    .objects
-            }
+        let rerender = || match self.scope.source.rendered {
+            Some(_) => self.scope.subject.render_again(old_tree, &old_leaf, &old_output),
             None => old_output.objects.clone(),
         };
-        let source = self.selected.pipeline.label();
+        let source = self.scope.source.pipeline.label();
         let changes =
             catalog.random_fields.changes(&source, [&old_output.objects, &new.objects], is_expected, rerender);
         self.judge(changes, old_output.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
@@ -147,16 +150,16 @@ impl<'a> Verifier<'a> {
         };
         let followers = changes.take_named(position, follower);
         let accepts_copies =
-            self.lookup.options.accepts_followers() && matches!(self.selected.resolved.leaf, Build::Helm(_));
+            self.options.accepts_followers() && matches!(self.scope.source.resolved.leaf, Build::Helm(_));
         let copies = if accepts_copies { copies::take(&mut changes, before, workload) } else { BTreeSet::new() };
-        let sharers = changes.take_sharers(&self.lookup.options.sharers, &self.lookup.subject.workload.namespace);
+        let sharers = changes.take_sharers(&self.options.sharers, &self.scope.subject.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
         let drops_own_value = changes
             .paths_in(position)
             .any(|path| self.block_with(path).is_some() && json::get(workload, path).is_null());
         // `--allow-shared` permits changes to other requests and limits, but to no other field.
-        let is_allowed = self.lookup.options.allow_shared && changes.are_only_resources() && !drops_own_value;
+        let is_allowed = self.options.allow_shared && changes.are_only_resources() && !drops_own_value;
         match changes.first() {
             Some(field) if !is_allowed => EditVerdict::SideEffect { field, blocks, sharers },
             _ => EditVerdict::Clean {
@@ -180,7 +183,7 @@ impl<'a> Verifier<'a> {
     /// The values that a container is to get, and all other entries of its resources as they are rendered today.
     pub(super) fn whole_block(&self, container: &str) -> (Resources, BTreeMap<JsonPath, Value>) {
         let goal = self.goal[container];
-        let (Some(workload), Target::Block(path)) = (&self.selected.rendered, &self.targets[container]) else {
+        let (Some(workload), Target::Block(path)) = (&self.scope.source.rendered, &self.targets[container]) else {
             return (goal, BTreeMap::new());
         };
         let block = json::get(workload, path);
@@ -208,18 +211,18 @@ impl<'a> Verifier<'a> {
 
     /// Whether `path` is the name of the item that a custom resource needs to have this block.
     fn names_new_item(&self, block: &[Segment], path: &[Segment]) -> bool {
-        let is_missing = self.selected.rendered.as_ref().is_some_and(|rendered| needs_item(rendered, block));
+        let is_missing = self.scope.source.rendered.as_ref().is_some_and(|rendered| needs_item(rendered, block));
         is_missing && path == [&block[..block.len() - 1], &[json::key("name")]].concat()
     }
 
     /// Whether the edit reaches every environment that the cluster may be.
     pub(crate) fn changes_twins(&self, edits: &Edits) -> bool {
-        let Lookup { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.lookup;
+        let Scope { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.scope;
         let new_tree = Snapshot { edits, ..old_tree };
         let resources = |twin: &Pipeline| {
             let (output, position) = self.render_leaf(new_tree, &twin.resolve(catalog, new_tree).ok()?.leaf);
             Some(self.resources(&output.objects[position?]))
         };
-        self.selected.twins.iter().all(|twin| resources(twin) == resources(&self.selected.pipeline))
+        self.scope.source.twins.iter().all(|twin| resources(twin) == resources(&self.scope.source.pipeline))
     }
 }

@@ -37,13 +37,13 @@ impl Write<'_> {
         let mut edits = earlier.clone();
         edits.extend(location.setup.clone());
 
-        let snapshot = Snapshot { edits: &edits, ..verifier.lookup.snapshot };
-        let text = if let Some((workload, addition)) = verifier.selected.rendered.as_ref().zip(location.addition)
+        let snapshot = Snapshot { edits: &edits, ..verifier.scope.snapshot };
+        let text = if let Some((workload, addition)) = verifier.scope.source.rendered.as_ref().zip(location.addition)
             && let Target::Block(block) = &verifier.targets[*container]
         {
             // A new patch follows the kustomization that lists it.
             let example = location.setup.keys().find(|other| *other != file).unwrap_or(file);
-            let layout = verifier.lookup.subject.catalog.layout_near(example);
+            let layout = verifier.scope.subject.catalog.layout_near(example);
             let text = snapshot.text(file).unwrap_or_default();
             let written = addition.write(
                 &text,
@@ -61,7 +61,7 @@ impl Write<'_> {
 
         for (path, value) in kept {
             let entry = EditLocation { path: [&location.path[..], path].concat(), ..(*location).clone() };
-            let snapshot = Snapshot { edits: &edits, ..verifier.lookup.snapshot };
+            let snapshot = Snapshot { edits: &edits, ..verifier.scope.snapshot };
             let text = set(verifier, snapshot, &entry, Content::Scalar(value))?;
             edits.insert(file.clone(), text);
         }
@@ -77,7 +77,7 @@ fn set(
     content: Content<'_>,
 ) -> Result<String, PlacementError> {
     let file = &location.file;
-    let leaf = &verifier.selected.resolved.leaf;
+    let leaf = &verifier.scope.source.resolved.leaf;
     // A template action only leads to the state value behind it.
     if let Some(result) = leaf.helmfile().and_then(|id| set_in_template(snapshot, id, location, content)) {
         return result.map_err(|error| PlacementError::in_template(error, file));
@@ -97,7 +97,7 @@ fn set(
     };
 
     let is_template =
-        is_gotmpl(file) || is_parent_template || verifier.lookup.subject.catalog.helmfiles.state_files.contains(file);
+        is_gotmpl(file) || is_parent_template || verifier.scope.subject.catalog.helmfiles.state_files.contains(file);
     let text = snapshot.text(file).unwrap_or_default();
     let error = match editor(&text, &location.path, content) {
         Ok(edited) => return Ok(edited),
@@ -121,14 +121,15 @@ fn set_in_own_block(text: &str, location: &EditLocation, content: Content<'_>) -
 }
 
 /// Whether a render shows all that an edit changes.
-fn is_rendered_whole(Verifier { lookup, selected, .. }: &Verifier<'_>) -> bool {
-    let leaf = narrow(lookup.subject.catalog, &selected.resolved.leaf, &lookup.subject.definitions());
-    selected.rendered.is_some() && lookup.render(lookup.snapshot, &leaf).incomplete_reason.is_none()
+fn is_rendered_whole(verifier: &Verifier<'_>) -> bool {
+    let scope = verifier.scope;
+    let leaf = narrow(scope.subject.catalog, &scope.source.resolved.leaf, &scope.subject.definitions());
+    scope.source.rendered.is_some() && verifier.render(scope.snapshot, &leaf).incomplete_reason.is_none()
 }
 
 /// Whether a file is a template of the workload's own chart.
-pub(super) fn is_chart_template(Verifier { lookup, selected, .. }: &Verifier<'_>, file: &str) -> bool {
-    matches!(selected.resolved.leaf, Build::Helm(_))
-        && lookup.snapshot.files.is_chart_template(file)
-        && lookup.subject.catalog.inputs(&selected.resolved.leaf).files.contains(file)
+pub(super) fn is_chart_template(Verifier { scope, .. }: &Verifier<'_>, file: &str) -> bool {
+    matches!(scope.source.resolved.leaf, Build::Helm(_))
+        && scope.snapshot.files.is_chart_template(file)
+        && scope.subject.catalog.inputs(&scope.source.resolved.leaf).files.contains(file)
 }

@@ -69,40 +69,41 @@ pub(crate) fn ownerless_candidates(sought: Sought<'_>, snapshot: Snapshot<'_>, n
 }
 
 pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Footprint {
+    let subject = sought.subject;
     let mut footprint = Footprint::default();
-    if unrelated_repository(sought.subject, naming).is_some() {
+    if unrelated_repository(subject, naming).is_some() {
         return footprint;
     }
 
-    let mut pipelines = sought.subject.chain().pipelines(snapshot);
-    let is_owner_known = sought.subject.live.owner().is_some_and(|owner| sought.subject.live.object(&owner).is_some());
+    let mut pipelines = subject.chain().pipelines(snapshot);
+    let is_owner_known = subject.live.owner().is_some_and(|owner| subject.live.object(&owner).is_some());
     if pipelines.is_empty() && (!is_owner_known || naming.names_source()) {
         pipelines = unowned_pipelines(sought, snapshot, naming);
         pipelines.extend(pipelines_without_entry(sought, snapshot, naming, &pipelines));
-        footprint.files.extend(sought.subject.catalog.helmfiles.inputs.iter().cloned());
+        footprint.files.extend(subject.catalog.helmfiles.inputs.iter().cloned());
     }
-    let declared = naming.declared_release().map(|declared| possible_builds(sought.subject, declared).swap_remove(0));
+    let declared = naming.declared_release().map(|declared| possible_builds(subject, declared).swap_remove(0));
     pipelines.extend(declared.map(|helm| Pipeline::of(Build::Helm(helm))));
-    footprint.files.extend(files_with_owner_inputs(sought.subject, snapshot));
-    let definitions = sought.subject.definitions();
+    footprint.files.extend(files_with_owner_inputs(subject, snapshot));
+    let definitions = subject.definitions();
     for pipeline in pipelines {
-        let leaf = match pipeline.resolve(sought.subject.catalog, snapshot) {
+        let leaf = match pipeline.resolve(subject.catalog, snapshot) {
             Ok(resolved) => {
-                footprint.files.extend(sought.subject.override_files(&resolved));
+                footprint.files.extend(subject.override_files(&resolved));
                 footprint.owners.extend(resolved.parents.last().map(|stage| stage.owner["spec"].clone()));
                 for stage in &resolved.parents {
-                    footprint.owner_files.extend(sought.subject.catalog.inputs(&stage.build).files.iter().cloned());
+                    footprint.owner_files.extend(subject.catalog.inputs(&stage.build).files.iter().cloned());
                 }
-                narrow(sought.subject.catalog, &resolved.leaf, &definitions)
+                narrow(subject.catalog, &resolved.leaf, &definitions)
             }
             // A parent cannot be rendered, so any of its files may matter.
             Err(Some(_)) => pipeline.root,
             Err(None) => continue,
         };
         if matches!(leaf, Build::Unsupported(_)) {
-            footprint.files.extend(files_in_owner_paths(sought.subject));
+            footprint.files.extend(files_in_owner_paths(subject));
         }
-        let inputs = sought.subject.catalog.inputs(&leaf);
+        let inputs = subject.catalog.inputs(&leaf);
         let targets = inputs.files.iter().map(|file| snapshot.files.resolve(file).to_owned());
         footprint.files.extend(inputs.files.iter().cloned().chain(targets));
         footprint.builds.push(leaf);

@@ -7,7 +7,7 @@ use super::guess::facts::contradictions;
 use super::guess::helmfile::possible_environments;
 use super::guess::release::installed_values;
 use super::guess::unowned::possible_values_files;
-use super::{Sought, Source};
+use super::{Scope, Sought, Source};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::repository::Naming;
 use crate::repository::discovery::history::DeployHistory;
@@ -21,9 +21,7 @@ use crate::repository::render::helm::user_values;
 /// Compares the values that `edits` replace in `file` with the installed ones. The release's other files and `--set`
 /// flags are unknown, so if no deployed revision had the installed values, a later layer may override the edit.
 pub(crate) fn doubt_about_replaced_values(
-    subject: Subject<'_>,
-    snapshot: Snapshot<'_>,
-    source: &Source,
+    Scope { subject, snapshot, source }: Scope<'_>,
     edits: &Edits,
     file: &String,
     merge_base: Option<&Edits>,

@@ -19,7 +19,7 @@ pub(crate) use self::guess::candidates::select_among;
 pub(crate) use self::guess::declaration_check::Findings;
 use self::guess::search::select;
 use self::installed::lookalike_note;
-pub(crate) use self::source::{Basis, Source};
+pub(crate) use self::source::{Basis, Scope, Source};
 use super::discovery::pipeline::Pipeline;
 use super::discovery::subject::Subject;
 use super::doubt::Doubt;
@@ -51,22 +51,23 @@ impl Sought<'_> {
 
 /// The source of the workload, as this snapshot has it.
 pub(crate) fn identify(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
-    let named = &named_source(sought.subject, snapshot, naming)?;
-    if let Some(repository) = unrelated_repository(sought.subject, named) {
+    let subject = sought.subject;
+    let named = &named_source(subject, snapshot, naming)?;
+    if let Some(repository) = unrelated_repository(subject, named) {
         let cause = Absence::SyncedElsewhere { repository: repository.to_owned() };
-        return Err(PlacementError::Absent { workload: sought.subject.workload.clone(), cause });
+        return Err(PlacementError::Absent { workload: subject.workload.clone(), cause });
     }
 
     // Nothing is compared with the cluster if its owner leads to one source.
     if !named.names_source()
-        && sought.subject.chain().pipelines(snapshot).len() == 1
+        && subject.chain().pipelines(snapshot).len() == 1
         && let Ok(source) = select(sought, snapshot, named)
         && source.is_named_by_owner
     {
         return Ok(source);
     }
 
-    let deployed = DeployHistory::of(sought.subject).branch;
+    let deployed = DeployHistory::of(subject).branch;
     match choose_in(sought, snapshot, named, &deployed.contents) {
         // The deployed branch may lack the source, or a correction of it. Its revisions still count as rivals.
         Err(_) if !deployed.contents.is_empty() => choose_in(sought, snapshot, named, &Edits::new()),
@@ -100,6 +101,7 @@ fn choose_in(
 }
 
 fn choose(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
+    let subject = sought.subject;
     if !naming.has_saved_file() {
         return if naming.names_source() { select(sought, snapshot, naming) } else { search(sought, snapshot, naming) };
     }
@@ -115,14 +117,12 @@ fn choose(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result
     }
 
     // Such an entry may be another cluster's, so it never breaks a tie.
-    let is_environment_known = sought.subject.live.owner().is_some() || sought.subject.live.release.is_some();
+    let is_environment_known = subject.live.owner().is_some() || subject.live.release.is_some();
     let entry = Naming { named_by: Some(NamedBy::Entry), ..naming.clone() };
     match search(sought, snapshot, &unnamed) {
         Err(error @ PlacementError::Ambiguous { .. }) => Err(error),
         Ok(source) if is_environment_known => Ok(Source { alternative: Some(entry), ..source }),
-        Ok(source) if naming.values_paths.is_empty() && reads_named_file_in(sought.subject, naming, &source) => {
-            Ok(source)
-        }
+        Ok(source) if naming.values_paths.is_empty() && reads_named_file_in(subject, naming, &source) => Ok(source),
         _ => {
             Ok(select(sought, snapshot, naming)?.doubted((!is_environment_known).then_some(Doubt::EntryWithoutCluster)))
         }

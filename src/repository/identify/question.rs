@@ -49,16 +49,16 @@ pub(crate) fn question_after(sought: Sought<'_>, naming: &Naming, error: &Placem
 }
 
 fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: &PlacementError) -> Option<Question> {
-    if let Some(chart) = sought.subject.chart_behind_plugin().filter(|_| !naming.names_source()) {
-        let release = release_identity(sought.subject, None).qualified_name();
+    let subject = sought.subject;
+    if let Some(chart) = subject.chart_behind_plugin().filter(|_| !naming.names_source()) {
+        let release = release_identity(subject, None).qualified_name();
         return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
     }
 
     if matches!(error, PlacementError::Unrenderable { .. })
         && !naming.names_source()
-        && let Some(path) = select(sought, snapshot, naming)
-            .ok()
-            .and_then(|source| sought.subject.path_behind_plugin(&source.resolved.leaf))
+        && let Some(path) =
+            select(sought, snapshot, naming).ok().and_then(|source| subject.path_behind_plugin(&source.resolved.leaf))
     {
         return Some(Question::BehindPlugin { path });
     }
@@ -71,7 +71,7 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
         PlacementError::Ambiguous { files, .. } => files.clone(),
         _ if naming.names_source() => return None,
         PlacementError::Absent { cause: Absence::NotRendered { .. }, .. } | PlacementError::Unrenderable { .. }
-            if !sought.subject.chain().pipelines(snapshot).is_empty() =>
+            if !subject.chain().pipelines(snapshot).is_empty() =>
         {
             return None;
         }
@@ -83,13 +83,13 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
         _ => return None,
     };
 
-    let owner = sought.subject.live.owner();
+    let owner = subject.live.owner();
     let has_rivals = matches!(error, PlacementError::Ambiguous { .. } | PlacementError::Unconfirmed { .. });
-    if !sought.subject.chain().pipelines(snapshot).is_empty() {
+    if !subject.chain().pipelines(snapshot).is_empty() {
         return has_rivals.then_some(Question::File { owner, choices: files });
     }
-    if !sought.subject.helmfile_releases().is_empty() {
-        let choices = possible_environments(sought.subject, snapshot, naming);
+    if !subject.helmfile_releases().is_empty() {
+        let choices = possible_environments(subject, snapshot, naming);
         // One environment may stand for several, through a variable in a path.
         let is_within_one = choices.len() == 1 && !files.is_empty();
         return Some(if is_within_one {
@@ -98,10 +98,10 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
             Question::Environment { choices }
         });
     }
-    if has_rivals && !sought.subject.live.is_installed_by_helm() && !sought.subject.definitions().is_empty() {
-        return Some(Question::File { owner, choices: possible_manifests(sought.subject, snapshot) });
+    if has_rivals && !subject.live.is_installed_by_helm() && !subject.definitions().is_empty() {
+        return Some(Question::File { owner, choices: possible_manifests(subject, snapshot) });
     }
-    release_question(sought.subject, snapshot)
+    release_question(subject, snapshot)
 }
 
 /// The values files of the workload's Helmfile release. Those of an environment that a fact contradicts would mislead.

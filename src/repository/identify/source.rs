@@ -4,7 +4,9 @@ use serde_json::Value;
 
 use crate::repository::Naming;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline};
+use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::{Doubt, Doubts};
+use crate::repository::files::Snapshot;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Basis {
@@ -100,4 +102,12 @@ impl Source {
             ..self
         }
     }
+}
+
+/// An identified source at one state of the files. Edits are sought and verified within it.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    pub subject: Subject<'a>,
+    pub snapshot: Snapshot<'a>,
+    pub source: &'a Source,
 }

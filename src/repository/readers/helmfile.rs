@@ -1,14 +1,15 @@
 //! The releases of a helmfile that read a file, and what an edit does to them.
 
-use super::{Reader, ReaderKind, Readers, Relation};
+use super::{Reader, ReaderKind, Relation};
 use crate::manifest::gotmpl::PLACEHOLDER;
 use crate::repository::discovery::catalog::Catalog;
 use crate::repository::discovery::helmfile::{Layer, Release};
 use crate::repository::files::{Snapshot, base_name, child};
+use crate::repository::identify::Scope;
 use crate::repository::json::string;
 use crate::repository::render::build::{Build, ChartSource};
 
-pub(super) fn releases<'a>(Readers { subject, snapshot, source }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+pub(super) fn releases<'a>(Scope { subject, snapshot, source }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
     let catalog = subject.catalog;
     let mut releases = catalog.helmfiles.releases.iter().collect::<Vec<_>>();
     releases.retain(|release| {

@@ -19,13 +19,14 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::trial::{Differs, differ};
-use super::{Reader, ReaderKind, Readers, Relation};
+use super::{Reader, ReaderKind, Relation};
 use crate::manifest::path::Segment;
 use crate::repository::config::RepositoryConfig;
 use crate::repository::discovery::helmfile::fits;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{OtherRelease, ReleaseValues};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -60,7 +61,7 @@ impl Reading {
     }
 }
 
-pub(super) fn releases<'a>(Readers { subject, snapshot, .. }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+pub(super) fn releases<'a>(Scope { subject, snapshot, .. }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
     let readers = subject.live.other_releases.iter().filter_map(|other| {
         let installed = &other.values;
         let reading =
@@ -77,7 +78,7 @@ pub(super) fn releases<'a>(Readers { subject, snapshot, .. }: Readers<'a>, file:
 
 /// Whether a release renders differently once it has the `changed` keys of the `new` values.
 pub(super) fn differs(
-    Readers { subject, snapshot, .. }: Readers<'_>,
+    Scope { subject, snapshot, .. }: Scope<'_>,
     OtherRelease { values: installed, release }: &OtherRelease,
     new: &Value,
     changed: &BTreeSet<JsonPath>,

@@ -17,19 +17,12 @@ mod unowned;
 
 use super::discovery::catalog::DeclaredOwner;
 use super::discovery::helmfile::Release;
-use super::discovery::subject::Subject;
-use super::files::Snapshot;
-use super::identify::Source;
+use super::identify::Scope;
 use super::live::OtherRelease;
 use super::render::build::{Build, HelmBuild};
 
-/// The readers of the files of one workload's source.
-#[derive(Clone, Copy)]
-pub(crate) struct Readers<'a> {
-    pub subject: Subject<'a>,
-    pub snapshot: Snapshot<'a>,
-    pub source: &'a Source,
-}
+/// The readers of one file.
+pub(crate) struct Readers<'a>(pub Vec<Reader<'a>>);
 
 pub(crate) struct Reader<'a> {
     /// For messages.
@@ -73,18 +66,20 @@ impl Relation {
 }
 
 impl<'a> Readers<'a> {
-    pub(crate) fn of(self, file: &str) -> Vec<Reader<'a>> {
-        let mut all = unowned::declared(self, file);
-        all.extend(installed::releases(self, file));
-        all.extend(owners::behind_plugin(self, file));
-        all.extend(owners::declared(self, file));
-        all.extend(helmfile::releases(self, file));
-        all.extend(unowned::builds(self, file));
-        all
+    pub(crate) fn of(scope: Scope<'a>, file: &str) -> Self {
+        let kinds = [
+            unowned::declared,
+            installed::releases,
+            owners::behind_plugin,
+            owners::declared,
+            helmfile::releases,
+            unowned::builds,
+        ];
+        Self(kinds.into_iter().flat_map(|list| list(scope, file)).collect())
     }
 
     /// Those that are not the workload's own environment.
-    pub(crate) fn others_of(self, file: &str) -> impl Iterator<Item = Reader<'a>> {
-        self.of(file).into_iter().filter(|reader| reader.relation != Relation::Same)
+    pub(crate) fn others(self) -> impl Iterator<Item = Reader<'a>> {
+        self.0.into_iter().filter(|reader| reader.relation != Relation::Same)
     }
 }

@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 
-use super::{Reader, ReaderKind, Readers, Relation};
+use super::{Reader, ReaderKind, Relation};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::{Catalog, DeclaredOwner};
 use crate::repository::discovery::owner::application_sources;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, join};
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, plugin_reason};
 
@@ -24,8 +25,8 @@ enum Role {
 }
 
 /// Those that the repository declares, and the parents of other clusters.
-pub(super) fn declared<'a>(readers: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
-    let Readers { subject, snapshot, source } = readers;
+pub(super) fn declared<'a>(scope: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
+    let Scope { subject, snapshot, source } = scope;
     let parents = subject.chain().foreign_parents(&source.pipeline).into_iter();
     let parents = parents.map(|parent| Reader {
         name: parent.pipeline.label(),
@@ -34,7 +35,7 @@ pub(super) fn declared<'a>(readers: Readers<'a>, file: &str) -> Vec<Reader<'a>> 
     });
 
     let owners = subject.catalog.environments().filter(|owner| owner.any_build_reads(file));
-    let mut owners = owners.map(|owner| (role_of(readers, owner), owner)).collect::<Vec<_>>();
+    let mut owners = owners.map(|owner| (role_of(scope, owner), owner)).collect::<Vec<_>>();
     owners.sort_by_key(|(role, _)| *role);
 
     let declared = owners.iter().map(|&(role, owner)| {
@@ -52,13 +53,13 @@ pub(super) fn declared<'a>(readers: Readers<'a>, file: &str) -> Vec<Reader<'a>> 
     parents.chain(declared).collect()
 }
 
-fn role_of(readers: Readers<'_>, owner: &DeclaredOwner) -> Role {
-    let ours = &readers.source.pipeline;
+fn role_of(scope: Scope<'_>, owner: &DeclaredOwner) -> Role {
+    let ours = &scope.source.pipeline;
     if ours.starts_with(&owner.pipeline) {
         Role::Own
     } else if !ours.hops.is_empty() && owner.leaf_reads(&ours.root.label()) {
         Role::Parent
-    } else if stands_for_live(readers, owner) {
+    } else if stands_for_live(scope, owner) {
         Role::Placeholder
     } else {
         Role::None
@@ -67,7 +68,7 @@ fn role_of(readers: Readers<'_>, owner: &DeclaredOwner) -> Role {
 
 /// Whether a generated Application has the sources and destination of the live one, which supplies the fields that
 /// were not expanded. If none depends on the cluster, further clusters are no further environments.
-fn stands_for_live(Readers { subject, snapshot, source }: Readers<'_>, owner: &DeclaredOwner) -> bool {
+fn stands_for_live(Scope { subject, snapshot, source }: Scope<'_>, owner: &DeclaredOwner) -> bool {
     let Some(live) = subject.live.owners.first() else { return false };
     let Some(hop) = owner.pipeline.hops.last() else { return false };
     let is_own =
@@ -89,7 +90,7 @@ fn stands_for_live(Readers { subject, snapshot, source }: Readers<'_>, owner: &D
 }
 
 /// The Applications that pass the workload's chart to a plugin, and read `file` as a part of the chart or by its name.
-pub(super) fn behind_plugin<'a>(Readers { subject, snapshot, source }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+pub(super) fn behind_plugin<'a>(Scope { subject, snapshot, source }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
     let Build::Helm(HelmBuild { chart: local @ ChartSource::Local(chart), .. }) = &source.resolved.leaf else {
         return Vec::new();
     };

@@ -14,6 +14,7 @@ use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::edit::changes::Changes;
 use crate::repository::files::{Edits, Snapshot, base_name, folder, join};
+use crate::repository::identify::Scope;
 use crate::repository::json;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmfileEnvironment};
@@ -35,7 +36,7 @@ pub(crate) struct Affected {
 
 /// The files before and after an edit.
 pub(crate) struct TrialEdit<'a> {
-    readers: Readers<'a>,
+    scope: Scope<'a>,
     before: Snapshot<'a>,
     after: Snapshot<'a>,
     pub edited: &'a BTreeSet<&'a str>,
@@ -44,16 +45,16 @@ pub(crate) struct TrialEdit<'a> {
 }
 
 impl<'a> TrialEdit<'a> {
-    pub(crate) fn new(readers: Readers<'a>, edits: &'a Edits, edited: &'a BTreeSet<&'a str>) -> Self {
-        let before = readers.snapshot;
-        Self { readers, before, after: Snapshot { edits, ..before }, edited, releases: RefCell::default() }
+    pub(crate) fn new(scope: Scope<'a>, edits: &'a Edits, edited: &'a BTreeSet<&'a str>) -> Self {
+        let before = scope.snapshot;
+        Self { scope, before, after: Snapshot { edits, ..before }, edited, releases: RefCell::default() }
     }
 
     /// Unless it `lists_all`, it stops at the first environment that is known to change.
     pub(crate) fn affected(&self, lists_all: bool) -> Vec<Affected> {
         let mut affected = Vec::new();
         for file in self.edited {
-            for mut reader in self.readers.others_of(file) {
+            for mut reader in Readers::of(self.scope, file).others() {
                 let differs = self.effect(&mut reader, file);
                 let is_certain = differs == Ok(true) && reader.relation == Relation::Other;
                 if differs != Ok(false) {
@@ -91,14 +92,14 @@ impl<'a> TrialEdit<'a> {
                 if reading.has_own_amounts(&other.values, &changed) {
                     reader.relation = Relation::Possible;
                 }
-                installed::differs(self.readers, other, &self.after.values(file), &changed)
+                installed::differs(self.scope, other, &self.after.values(file), &changed)
             }
         }
     }
 
     /// The workloads of a reader whose requests or limits change.
     fn changed_workloads(&self, kind: &ReaderKind<'_>) -> Option<BTreeSet<String>> {
-        let Subject { catalog, workload, .. } = self.readers.subject;
+        let Subject { catalog, workload, .. } = self.scope.subject;
         let pipeline = match kind {
             ReaderKind::Owner(owner) => owner.pipeline.clone(),
             ReaderKind::Unowned(build) => Pipeline::of(build.clone()),
@@ -116,7 +117,7 @@ impl<'a> TrialEdit<'a> {
     }
 
     fn owner_differs(&self, owner: &DeclaredOwner) -> Differs {
-        let ours = &self.readers.source.pipeline;
+        let ours = &self.scope.source.pipeline;
         let theirs = &owner.pipeline;
         let reads_edit = self.edited.iter().any(|file| owner.leaf_reads(file));
         // The `Verifier` has already compared the owners that our own parent stages render.
@@ -127,7 +128,7 @@ impl<'a> TrialEdit<'a> {
             return Ok(false);
         }
 
-        match [self.before, self.after].map(|tree| Ok(theirs.resolve(self.readers.subject.catalog, tree)?.leaf)) {
+        match [self.before, self.after].map(|tree| Ok(theirs.resolve(self.scope.subject.catalog, tree)?.leaf)) {
             [Ok(old), Ok(new)] => {
                 if old == new {
                     self.build_differs(&old)
@@ -143,7 +144,7 @@ impl<'a> TrialEdit<'a> {
     }
 
     fn release_differs(&self, release: &Release, file: &str) -> Differs {
-        let Self { before, after, readers: Readers { subject, .. }, .. } = *self;
+        let Self { before, after, scope: Scope { subject, .. }, .. } = *self;
         let mut known = self.releases.borrow_mut();
         let entry = known.entry(release.environment.clone());
         let [old, new] =
@@ -166,7 +167,7 @@ impl<'a> TrialEdit<'a> {
     }
 
     pub(crate) fn build_differs(&self, build: &Build) -> Differs {
-        let catalog = self.readers.subject.catalog;
+        let catalog = self.scope.subject.catalog;
         let inputs = catalog.inputs(build);
         if !self.edited.iter().any(|file| inputs.files.contains(*file)) {
             return Ok(false);
@@ -191,7 +192,7 @@ impl<'a> TrialEdit<'a> {
     }
 
     fn compare(&self, build: &Build, trees: [Snapshot<'_>; 2]) -> Differs {
-        let renderer = &self.readers.subject.catalog.renderer;
+        let renderer = &self.scope.subject.catalog.renderer;
         let outputs = trees.map(|snapshot| renderer.render(snapshot, build, None));
         differ(&outputs, || renderer.render_again(trees[0], build, None, &outputs[0]).objects)
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Reader, ReaderKind, Readers, Relation};
+use super::{Reader, ReaderKind, Relation};
 use crate::repository::config::RepositoryConfig;
 use crate::repository::consumers::stages::{is_sibling_stage, stages, words};
 use crate::repository::discovery::declaration::own_layer;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{child, default_values, is_kustomization};
+use crate::repository::identify::Scope;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::saved::{is_cluster, is_release};
 
@@ -29,7 +30,7 @@ const ENVIRONMENT_WORDS: [&str; 11] = [
 ];
 
 /// The other releases in `.kapr.yaml`, and those that may be missing from it.
-pub(super) fn declared<'a>(Readers { subject, snapshot, source }: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
+pub(super) fn declared<'a>(Scope { subject, snapshot, source }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
     let Build::Helm(own) = &source.resolved.leaf else { return Vec::new() };
 
     let mut readers = Vec::new();
@@ -68,28 +69,28 @@ pub(super) fn declared<'a>(Readers { subject, snapshot, source }: Readers<'a>, f
 }
 
 /// The overlays and Helm releases that read `file` and have no owner here.
-pub(super) fn builds<'a>(readers: Readers<'a>, file: &str) -> Vec<Reader<'a>> {
-    let catalog = readers.subject.catalog;
-    let resolved = &readers.source.resolved;
+pub(super) fn builds<'a>(scope: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
+    let catalog = scope.subject.catalog;
+    let resolved = &scope.source.resolved;
     let is_own_stage = is_sibling_stage(file, &resolved.leaf.label()) && is_kustomization(file);
 
     let mut all = Vec::new();
     for overlay in catalog.readers(file).chain(is_own_stage.then_some(file)) {
         let mut owned = catalog.owners.iter().flat_map(|owner| &owner.inputs);
         let is_other =
-            !is_part_of_source(readers, overlay) && !owned.any(|inputs| inputs.kustomizations.contains(overlay));
+            !is_part_of_source(scope, overlay) && !owned.any(|inputs| inputs.kustomizations.contains(overlay));
         all.push((Build::of_file(overlay), Relation::other_if(is_other)));
     }
     for build in resolved.builds() {
         let Build::Helm(helm) = build else { continue };
-        all.extend(releases(readers, helm, file).into_iter().map(|build| (build, Relation::Other)));
+        all.extend(releases(scope, helm, file).into_iter().map(|build| (build, Relation::Other)));
     }
     all.into_iter()
         .map(|(build, relation)| Reader { name: build.label(), relation, kind: ReaderKind::Unowned(build) })
         .collect()
 }
 
-fn is_part_of_source(Readers { subject, source, .. }: Readers<'_>, overlay: &str) -> bool {
+fn is_part_of_source(Scope { subject, source, .. }: Scope<'_>, overlay: &str) -> bool {
     let included = &subject.catalog.inputs(&Build::of_file(overlay)).kustomizations;
     source.resolved.builds().any(|build| {
         let label = build.label();
@@ -104,8 +105,8 @@ fn is_part_of_source(Readers { subject, source, .. }: Readers<'_>, overlay: &str
 
 /// Other releases of a chart that would read `file`: as the chart's defaults or a template, as a lower layer, or
 /// through a symbolic link.
-fn releases(readers: Readers<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
-    let Readers { subject: subject @ Subject { catalog, .. }, snapshot, source } = readers;
+fn releases(scope: Scope<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
+    let Scope { subject: subject @ Subject { catalog, .. }, snapshot, source } = scope;
     let files = snapshot.files;
     let has_owner = !source.pipeline.hops.is_empty();
     let mut other_values = BTreeSet::new();
@@ -117,7 +118,7 @@ fn releases(readers: Readers<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
     {
         other_values.extend(values_variants(files, chart));
         let in_chart = catalog.values_in_chart(chart).into_iter();
-        other_values.extend(in_chart.filter(|values| may_be_environment(readers, helm, values)));
+        other_values.extend(in_chart.filter(|values| may_be_environment(scope, helm, values)));
         if !has_owner {
             other_values.extend(catalog.values_outside_chart(chart));
         }
@@ -138,7 +139,7 @@ fn releases(readers: Readers<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
     if !has_owner && helm.uses_release_values && own_layer(subject, snapshot, &source.naming, helm) == Some(file) {
         let upper =
             catalog.values_on_top_of(file).into_iter().filter(|values| !catalog.helmfiles.inputs.contains(*values));
-        let upper = upper.filter(|values| may_be_environment(readers, helm, values));
+        let upper = upper.filter(|values| may_be_environment(scope, helm, values));
         let own = helm.files.iter().map(String::as_str).collect::<Vec<_>>();
         builds
             .extend(upper.filter(|values| !own.contains(values)).map(|values| build(&[&own[..], &[values]].concat())));
@@ -148,7 +149,7 @@ fn releases(readers: Readers<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
 
 /// A file that sets no key of the chart, such as an example of the application's configuration, is no environment
 /// unless its name or another file says so.
-fn may_be_environment(Readers { subject, snapshot, .. }: Readers<'_>, helm: &HelmBuild, file: &str) -> bool {
+fn may_be_environment(Scope { subject, snapshot, .. }: Scope<'_>, helm: &HelmBuild, file: &str) -> bool {
     let Subject { catalog, live, .. } = subject;
     let is_named_so =
         stages(file).next().is_some() || words(file).iter().any(|word| ENVIRONMENT_WORDS.contains(&word.as_str()));

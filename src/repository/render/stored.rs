@@ -112,7 +112,7 @@ fn decode(data: &Value) -> Vec<u8> {
     STANDARD.decode(string(data)).unwrap_or_default()
 }
 
-/// What two renders of a workload must agree on. Other fields may be random, or come from a lookup in the cluster.
+/// What two renders of a workload must agree on. Other fields may be random, or come from a scope in the cluster.
 fn essentials(workload: &Value) -> Value {
     let containers = json::containers(workload).map(|(_, one)| json!([one["name"], one["image"], one["resources"]]));
     json!([workload["kind"], json::name(workload), containers.collect::<Value>()])

@@ -193,14 +193,13 @@ fn select_by_facts(
     mut sources: Vec<Source>,
     failures: &[RenderFailure],
 ) -> Result<Source, PlacementError> {
+    let subject = sought.subject;
     prefer(&mut sources, |source| source.rendered.is_some());
     prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
-    rule_out(&mut sources, |source| {
-        lasting_owner_mismatch(sought.subject, snapshot, &source.pipeline, &source.resolved)
-    });
+    rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {
-        lasting_mismatch(sought.subject, snapshot, &files_of(sought.subject, resolved), |then| {
-            workload_mismatch(sought.subject, then, pipeline)
+        lasting_mismatch(subject, snapshot, &files_of(subject, resolved), |then| {
+            workload_mismatch(subject, then, pipeline)
         })
         .unwrap_or_default()
     });
@@ -210,13 +209,13 @@ fn select_by_facts(
         _ => Value::Bool(false),
     });
 
-    sources.sort_by_cached_key(|source| sought.subject.catalog.is_parked(&source.pipeline));
+    sources.sort_by_cached_key(|source| subject.catalog.is_parked(&source.pipeline));
     let copies = sources.split_off(1).into_iter();
     let (copies, others) = copies.partition::<Vec<_>, _>(|other| {
-        sought.subject.catalog.is_parked_copy(&other.pipeline, &sources[0].pipeline, snapshot)
+        subject.catalog.is_parked_copy(&other.pipeline, &sources[0].pipeline, snapshot)
     });
     // If all are parked, any of them may be the one in use.
-    if sought.subject.catalog.is_parked(&sources[0].pipeline) {
+    if subject.catalog.is_parked(&sources[0].pipeline) {
         sources[0].twins.extend(copies.into_iter().map(|copy| copy.pipeline));
     }
     sources.extend(others);
@@ -225,15 +224,15 @@ fn select_by_facts(
     if is_one_edit && sought.accepts_twins {
         return Ok(sources.swap_remove(0));
     }
-    let workload = sought.subject.workload.clone();
+    let workload = subject.workload.clone();
     if sources.len() > 1 {
         let origins = sources.iter().map(|source| source.pipeline.label()).collect();
         let possible = sources.iter().filter(|_| remaining == Remaining::Possible);
-        let files = possible.filter_map(|source| selecting_file(sought.subject, source, &sources)).collect();
+        let files = possible.filter_map(|source| selecting_file(subject, source, &sources)).collect();
         return Err(PlacementError::Ambiguous { workload, origins, files });
     }
     let selected = sources.swap_remove(0);
-    let Some(failure) = unresolved_alternative(sought.subject, snapshot, &selected.pipeline, failures) else {
+    let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);
     };
     let reason =

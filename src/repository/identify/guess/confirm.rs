@@ -23,31 +23,28 @@ pub(super) fn confirm(
     naming: &Naming,
     selected: Source,
 ) -> Result<Source, PlacementError> {
+    let subject = sought.subject;
     if let Build::Helm(helm @ HelmBuild { helmfile: None, .. }) = &selected.pipeline.root
         && selected.pipeline.hops.is_empty()
         && naming.file.is_none()
     {
-        check_declared_release(sought.subject, snapshot, naming, helm)?;
+        check_declared_release(subject, snapshot, naming, helm)?;
     }
 
-    let mut doubts = Vec::from_iter(values_mismatch(sought.subject, snapshot, naming, &selected.resolved.leaf));
+    let mut doubts = Vec::from_iter(values_mismatch(subject, snapshot, naming, &selected.resolved.leaf));
     if naming.named_file().is_none() {
-        if let Some(rival) = former_rival(sought.subject, snapshot, &selected.resolved.leaf) {
+        if let Some(rival) = former_rival(subject, snapshot, &selected.resolved.leaf) {
             let origins = vec![selected.pipeline.label(), rival];
-            return Err(PlacementError::Ambiguous {
-                workload: sought.subject.workload.clone(),
-                origins,
-                files: Vec::new(),
-            });
+            return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
         }
-        doubts.extend(without_installed_values(sought.subject, &selected));
-        doubts.extend(possible_base(sought.subject, snapshot, &selected));
-        doubts.extend(label_mismatch(sought.subject, &selected));
+        doubts.extend(without_installed_values(subject, &selected));
+        doubts.extend(possible_base(subject, snapshot, &selected));
+        doubts.extend(label_mismatch(subject, &selected));
         doubts.extend(found_only_by_name(sought, snapshot, &selected.resolved.leaf));
     }
 
     let selected = selected.doubted(doubts);
-    selected.doubts.check(selected.basis, sought.subject.workload, &selected.pipeline.label())?;
+    selected.doubts.check(selected.basis, subject.workload, &selected.pipeline.label())?;
     Ok(selected)
 }
 

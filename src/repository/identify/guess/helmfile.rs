@@ -120,17 +120,18 @@ fn select_environment<'a>(
     mut candidates: Vec<Candidate<'a>>,
     mut all: Vec<Candidate<'a>>,
 ) -> Result<Source, PlacementError> {
+    let subject = sought.subject;
     drop_unused(&mut all);
-    if sought.subject.live.release.is_none() {
+    if subject.live.release.is_none() {
         return select_among(
             sought,
             snapshot,
             naming,
-            candidates.iter().map(|candidate| pipeline(sought.subject, snapshot, candidate.release)).collect(),
+            candidates.iter().map(|candidate| pipeline(subject, snapshot, candidate.release)).collect(),
         );
     }
 
-    let workload = sought.subject.workload.clone();
+    let workload = subject.workload.clone();
     let remaining = keep_possible(&mut candidates);
     prefer_equal(
         sought,
@@ -146,14 +147,14 @@ fn select_environment<'a>(
     let first = candidates[0].release;
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
     let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
-    doubts.check(Basis::of(naming, false), sought.subject.workload, &first.label())?;
+    doubts.check(Basis::of(naming, false), subject.workload, &first.label())?;
 
     let mut twins =
-        candidates.iter().map(|candidate| pipeline(sought.subject, snapshot, candidate.release)).collect::<Vec<_>>();
+        candidates.iter().map(|candidate| pipeline(subject, snapshot, candidate.release)).collect::<Vec<_>>();
     if twins.len() > 1 && !sought.accepts_twins {
         let origins = twins.iter().map(Pipeline::label).collect();
         let possible = candidates.iter().filter(|_| remaining == Remaining::Possible);
-        let files = possible.filter_map(|candidate| distinguishing_file(sought.subject, candidate.release)).collect();
+        let files = possible.filter_map(|candidate| distinguishing_file(subject, candidate.release)).collect();
         return Err(PlacementError::Ambiguous { workload, origins, files });
     }
     let selected = select_among(sought, snapshot, naming, vec![twins.remove(0)])?;

@@ -176,7 +176,7 @@ impl<'a> InstalledValues<'a> {
 
 pub(crate) fn installed_values<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Option<InstalledValues<'a>> {
     let release = subject.live.release.as_ref()?;
-    Some(InstalledValues { snapshot: snapshot, config: &release["config"], earlier: json::items(&release["earlier"]) })
+    Some(InstalledValues { snapshot, config: &release["config"], earlier: json::items(&release["earlier"]) })
 }
 
 /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.

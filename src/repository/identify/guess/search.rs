@@ -68,14 +68,14 @@ fn select_declared(
 
 /// Selects among the pipelines of the live owner or, failing that, among those that need no owner.
 fn discover(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
-    let owner = sought.subject.live.owner();
-    let owned = owner.as_ref().map(|owner| sought.subject.chain().owned_by(owner, snapshot)).unwrap_or_default();
-    let is_owner_known =
-        !owned.is_empty() || owner.as_ref().is_some_and(|owner| sought.subject.live.object(owner).is_some());
+    let Sought { subject, desired, .. } = sought;
+    let owner = subject.live.owner();
+    let owned = owner.as_ref().map(|owner| subject.chain().owned_by(owner, snapshot)).unwrap_or_default();
+    let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| subject.live.object(owner).is_some());
     let has_explicit_path = naming.names_source();
     let about_owner = match select_among(sought, snapshot, naming, owned) {
         Ok(selected) => {
-            let doubts = other_repository(sought.subject).into_iter().chain(missing_parent(sought.subject, snapshot));
+            let doubts = other_repository(subject).into_iter().chain(missing_parent(subject, snapshot));
             return Ok(selected.named_by_owner().doubted(doubts));
         }
         // With --file or --values-file, continue even if the source cannot be traced from the owner.
@@ -89,7 +89,7 @@ fn discover(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Resu
         let selected =
             select_among(sought, snapshot, naming, unowned_pipelines(sought, snapshot, naming)).map_err(|error| {
                 match error {
-                    PlacementError::Absent { .. } => split_values_error(sought.subject, snapshot).unwrap_or(error),
+                    PlacementError::Absent { .. } => split_values_error(subject, snapshot).unwrap_or(error),
                     error => error,
                 }
             });
@@ -97,7 +97,7 @@ fn discover(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Resu
 
         // Like a declaration, `--file` stands in for an owner that cannot be read, unless that seems to set resources.
         let is_vouched_for =
-            !is_owner_known && naming.file.is_some() && had_live_resources(sought.subject, &selected, sought.desired);
+            !is_owner_known && naming.file.is_some() && had_live_resources(subject, &selected, desired);
         confirm(sought, snapshot, naming, selected.doubted(about_owner.clone().filter(|_| !is_vouched_for)))
     };
     match select_in_helmfiles(sought, snapshot, naming) {
@@ -105,7 +105,7 @@ fn discover(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Resu
         Some(Ok(selected)) => confirm(sought, snapshot, naming, selected.doubted(about_owner.clone())),
         Some(Err(error @ (PlacementError::Ambiguous { .. } | PlacementError::NotRead { .. }))) => Err(error),
         // The release may also have been installed without the helmfile.
-        Some(Err(error)) => unowned().map(|selected| with_helmfile_doubt(sought.subject, selected)).map_err(|_| error),
+        Some(Err(error)) => unowned().map(|selected| with_helmfile_doubt(subject, selected)).map_err(|_| error),
         None => unowned(),
     }
 }

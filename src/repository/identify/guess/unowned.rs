@@ -17,22 +17,21 @@ use crate::repository::render::objects;
 
 /// The candidates for a workload without a known Argo CD or Flux owner.
 pub(crate) fn unowned_pipelines(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Pipeline> {
+    let subject = sought.subject;
     if let Some(file) = &naming.values_file {
-        return pipelines_reading_values(sought.subject, snapshot, file);
+        return pipelines_reading_values(subject, snapshot, file);
     }
     let mut pipelines = Vec::new();
     // A manifest with the name of a workload that Helm installed is a sample or a leftover.
-    if sought.subject.live.release_name().is_none() || naming.file.is_some() {
-        pipelines = sought.subject.catalog.pipelines_deploying(&sought.subject.definitions());
+    if subject.live.release_name().is_none() || naming.file.is_some() {
+        pipelines = subject.catalog.pipelines_deploying(&subject.definitions());
     }
     // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
     // another kustomization includes it or nothing else was found.
     let named = naming.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
     let named = named
         .and_then(|path| snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone())));
-    if let Some(file) =
-        named.filter(|file| sought.subject.catalog.readers(file).next().is_some() || pipelines.is_empty())
-    {
+    if let Some(file) = named.filter(|file| subject.catalog.readers(file).next().is_some() || pipelines.is_empty()) {
         return vec![Pipeline::of(Build::of_file(&file))];
     }
     pipelines.extend(installed_chart_builds(sought, snapshot, naming).into_iter().map(Pipeline::of));
@@ -73,26 +72,23 @@ fn helm_build(subject: Subject<'_>, file: &str) -> Build {
 
 /// The builds that may have installed the workload's chart.
 fn installed_chart_builds(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Build> {
-    let charts = sought.subject.local_charts();
-    let Some(installed) = installed_values(sought.subject, snapshot) else {
-        let builds = charts.iter().flat_map(|chart| {
-            sought.subject.catalog.chart_builds(
-                chart,
-                sought.subject.release_name(),
-                &sought.subject.workload.namespace,
-            )
-        });
+    let subject = sought.subject;
+    let charts = subject.local_charts();
+    let Some(installed) = installed_values(subject, snapshot) else {
+        let builds = charts
+            .iter()
+            .flat_map(|chart| subject.catalog.chart_builds(chart, subject.release_name(), &subject.workload.namespace));
         return builds.collect();
     };
     if installed.is_empty() && !charts.is_empty() {
-        return charts.iter().map(|chart| helm_build(sought.subject, &default_values(chart))).collect();
+        return charts.iter().map(|chart| helm_build(subject, &default_values(chart))).collect();
     }
 
-    let mut files = possible_values_files(sought.subject, naming, installed);
+    let mut files = possible_values_files(subject, naming, installed);
     if naming.file.is_none() {
-        let former = formerly_equal_files(sought.subject, snapshot).into_iter().filter(|file| !files.contains(file));
+        let former = formerly_equal_files(subject, snapshot).into_iter().filter(|file| !files.contains(file));
         files.extend(former.collect::<Vec<_>>());
-        drop_files_of_other_releases(&mut files, sought.subject.release_name(), &sought.subject.live.release_names);
+        drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
         prefer_equal(
             sought,
             snapshot,
@@ -101,7 +97,7 @@ fn installed_chart_builds(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &N
             |file, snapshot| InstalledValues { snapshot, ..installed }.values_of(file),
         );
     }
-    files.into_iter().map(|file| helm_build(sought.subject, file)).collect()
+    files.into_iter().map(|file| helm_build(subject, file)).collect()
 }
 
 /// The files that no stable value of a plain Helm release contradicts.
