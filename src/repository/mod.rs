@@ -161,6 +161,16 @@ impl Repository {
         Snapshot { files: &self.catalog.files, edits: &self.edits }
     }
 
+    /// Whether flags or `.kapr.yaml` may declare a source, so that [`Self::pool_findings`] has something to do.
+    pub(crate) fn has_declarations(&self, options: &PlacementOptions) -> bool {
+        options.naming.names_chart() || self.snapshot().has(CONFIG_FILE)
+    }
+
+    /// See [`identify::pool_findings`].
+    pub(crate) fn pool_findings(&mut self, selected: &[committed::SourceQuery]) {
+        identify::pool_findings(&mut self.catalog, selected);
+    }
+
     /// The edit that gives the workload the `desired` resources. The flags that name its source are saved in
     /// `.kapr.yaml` as part of the edit. Without such flags, the saved entries apply.
     pub fn place(

@@ -7,6 +7,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
+use crate::cli::session::read_concurrently;
 use crate::cluster::gitops;
 use crate::cluster::resources::namespaces;
 use crate::core::model::recommendation::Recommendation;
@@ -15,6 +16,7 @@ use crate::core::model::workload::operator_owner::OperatorOwner;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::review::proposal::Proposal;
 use crate::error::{CommandError, CommandResult};
+use crate::repository::committed::SourceQuery;
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
@@ -123,6 +125,32 @@ impl Planner {
         let Self { repository, options, .. } = self.clone();
         let workload = workload.clone();
         let work = move || repository.lock().unwrap_or_else(PoisonError::into_inner).fit_of(&workload, &live, &options);
+        blocking(&self.tools, signals, work).await
+    }
+
+    /// Lets each workload rely on what the others show about their declaration.
+    pub(crate) async fn pool_findings(
+        &self,
+        session: &Session,
+        workloads: &[&WorkloadRef],
+        signals: &Signals,
+    ) -> CommandResult<()> {
+        let is_declared =
+            self.repository.lock().unwrap_or_else(PoisonError::into_inner).has_declarations(&self.options);
+        if workloads.len() < 2 || !is_declared {
+            return Ok(());
+        }
+
+        let reads = workloads.iter().map(async |&workload| {
+            // The placement reports a workload that cannot be read.
+            let live = live_source(session, Some(&self.clone), workload).await.ok();
+            Ok(live.map(|live| SourceQuery { workload: workload.clone(), live, options: self.options.clone() }))
+        });
+        let selected = signals.interruptible("interrupted", read_concurrently(reads)).await??;
+        let selected = selected.into_iter().flatten().collect::<Vec<_>>();
+
+        let repository = self.repository.clone();
+        let work = move || repository.lock().unwrap_or_else(PoisonError::into_inner).pool_findings(&selected);
         blocking(&self.tools, signals, work).await
     }
 

@@ -89,6 +89,9 @@ pub(super) async fn plan_edits(
 ) -> CommandResult<Edits> {
     let Chooser { session, planner, signals, .. } = *chooser;
     let mut planning = Planning { chooser, proposed, selected, items: Vec::new(), others: Vec::new() };
+    let workloads = selected.iter().map(|present| &present.reference).collect::<Vec<_>>();
+    Box::pin(planner.pool_findings(session, &workloads, signals)).await?;
+
     let mut predictions = Vec::new();
     let mut rendered = 0;
     for (index, present) in selected.iter().enumerate() {

@@ -56,7 +56,7 @@ use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 use crate::repository::discovery::subject::Subject;
-use crate::repository::identify::{Source, follow, identify, select_among};
+use crate::repository::identify::{Source, follow, identify, pool_findings, select_among};
 
 /// The files of one commit. Its methods block while renderers run.
 #[derive(Debug)]
@@ -153,6 +153,10 @@ impl CommitFiles {
         let naming = named_source(self.subject(query), self.snapshot(), &query.options.naming)?;
         let allow_shared = query.options.allow_shared && naming.named_by == Some(NamedBy::Flags);
         Ok(PlacementOptions { naming, allow_shared, ..PlacementOptions::default() })
+    }
+
+    pub(crate) fn pool_findings(&mut self, selected: &[SourceQuery]) {
+        pool_findings(&mut self.catalog, selected);
     }
 
     /// An owner in another cluster is known only from its declaration.

@@ -17,9 +17,12 @@ mod source;
 
 pub(crate) use self::guess::candidates::select_among;
 pub(crate) use self::guess::declaration_check::Findings;
+use self::guess::helmfile::{check_environment, helmfile_candidates};
 use self::guess::search::select;
 use self::installed::lookalike_note;
 pub(crate) use self::source::{Basis, Scope, Source};
+use super::committed::SourceQuery;
+use super::discovery::catalog::Catalog;
 use super::discovery::pipeline::Pipeline;
 use super::discovery::subject::Subject;
 use super::doubt::Doubt;
@@ -196,4 +199,24 @@ pub(crate) fn with_source<T>(
         let Some(alternative) = &source.alternative else { return Err(error) };
         identify(sought, snapshot, alternative).and_then(|other| edit(&other)).map_err(|_| error)
     })
+}
+
+/// Compares each workload with its declaration, and lets all of them rely on the result. Call it before any is placed.
+pub(crate) fn pool_findings(catalog: &mut Catalog, selected: &[SourceQuery]) {
+    let checkout = Snapshot::unedited(&catalog.files);
+    for query @ SourceQuery { workload, live, options } in selected {
+        let subject = Subject { catalog, workload, live };
+        let Ok(naming) = named_source(subject, checkout, &options.naming) else { continue };
+        let sought = Sought { subject, desired: &query.live_values(), accepts_twins: options.allow_shared };
+
+        // The placement reports a failure. Installed values are the same for all workloads of a release.
+        for snapshot in [DeployHistory::of(subject).tip(), checkout] {
+            if naming.declared_environment().is_some() {
+                let _ = check_environment(subject, snapshot, &naming, helmfile_candidates(subject, snapshot, &naming));
+            } else if naming.names_chart() && live.release.is_none() {
+                let _ = select(sought, snapshot, &naming);
+            }
+        }
+    }
+    catalog.findings.pool();
 }

@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::declarations::{central, declare};
 use super::helm::{BLOCK, template};
 use super::*;
+use crate::repository::committed::SourceQuery;
 
 /// What happens to each workload, by its name.
 type Results = BTreeMap<&'static str, Result<Vec<String>, PlacementError>>;
@@ -12,6 +13,13 @@ type Results = BTreeMap<&'static str, Result<Vec<String>, PlacementError>>;
 fn place_in_order(tree: &WorkTree, live: &[(&'static str, LiveSource)]) -> Results {
     let (mut repository, web, desired) = tree.request();
     let named = |name: &str| WorkloadRef { name: name.to_owned(), ..web.clone() };
+
+    let selected = live.iter().map(|(name, live)| SourceQuery {
+        workload: named(name),
+        live: live.clone(),
+        options: tree.options.clone(),
+    });
+    repository.pool_findings(&selected.collect::<Vec<_>>());
 
     let mut results = Results::new();
     for (name, live) in live {
@@ -52,7 +60,7 @@ fn the_declaration_of_another_environment_is_refused(#[values(false, true)] is_r
     live.rotate_left(is_reversed.into());
 
     let results = place_in_order(&tree, &live);
-    assert!(matches!(results["web"], Err(PlacementError::OtherEnvironment { .. })), "{results:?}");
+    assert!(results.values().all(|one| matches!(one, Err(PlacementError::OtherEnvironment { .. }))), "{results:?}");
 }
 
 #[rstest]

@@ -146,6 +146,8 @@ impl Survey {
     ) -> CommandResult<()> {
         let signals = signals::current()?;
         signals.interruptible("interrupted", read_sources_ahead(session, workloads)).await?;
+        Box::pin(reader.pool_findings(workloads)).await?;
+
         let mut readings = Vec::new();
         for (index, workload) in workloads.iter().enumerate() {
             progress::update(index + 1, workloads.len());

@@ -7,7 +7,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use super::deployed::lasting_mismatch;
 use super::facts::{Mismatch, facts};
@@ -37,33 +36,40 @@ pub(crate) enum Finding {
     Confirmed,
 }
 
-/// The findings so far. Many workloads look the same in all environments, so they rely on those of the others.
+/// Many workloads look the same in all environments, so they rely on the findings of the others.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    by_declaration: Mutex<BTreeMap<String, Finding>>,
     by_workload: Memo<(String, WorkloadRef), Finding>,
+    /// Only [`Self::pool`] changes this, so no verdict depends on which workload was placed first.
+    refuted: BTreeMap<String, PlacementError>,
 }
 
 impl Findings {
     /// Returns why an edit is not verified. `examine` is called once for each workload.
     pub(super) fn check(
         &self,
-        declaration: String,
+        declaration: &str,
         workload: &WorkloadRef,
         examine: impl FnOnce() -> Finding,
     ) -> Result<Option<Doubt>, PlacementError> {
-        let own = self.by_workload.get_or_compute((declaration.clone(), workload.clone()), examine);
-
-        let mut all = self.by_declaration.lock().unwrap_or_else(PoisonError::into_inner);
-        let common = all.entry(declaration).or_insert(Finding::Neutral);
-        if matches!((&*common, &own), (_, Finding::Confirmed) | (Finding::Neutral, Finding::Contradicted(_))) {
-            common.clone_from(&own);
+        let own = self.by_workload.get_or_compute((declaration.to_owned(), workload.clone()), examine);
+        match (own, self.refuted.get(declaration).cloned()) {
+            (Finding::Contradicted(error), _) | (_, Some(error)) => Err(error),
+            (Finding::Doubted(reason), None) => Ok(Some(reason)),
+            (Finding::Neutral | Finding::Confirmed, None) => Ok(None),
         }
+    }
 
-        match (&*common, &own) {
-            (Finding::Contradicted(error), _) | (_, Finding::Contradicted(error)) => Err(error.clone()),
-            (_, Finding::Doubted(reason)) => Ok(Some(reason.clone())),
-            _ => Ok(None),
+    /// A declaration is refuted for all workloads if one contradicts it, and none confirms it.
+    pub(crate) fn pool(&mut self) {
+        let all = self.by_workload.entries();
+        for ((declaration, _), finding) in &all {
+            if let Finding::Contradicted(error) = finding {
+                self.refuted.entry(declaration.clone()).or_insert_with(|| error.clone());
+            }
+        }
+        for ((declaration, _), _) in all.iter().filter(|(_, finding)| matches!(finding, Finding::Confirmed)) {
+            self.refuted.remove(declaration);
         }
     }
 }
@@ -83,7 +89,7 @@ pub(super) fn check_declared_release(
 ) -> Result<Option<Doubt>, PlacementError> {
     let is_checkout = snapshot.edits.is_empty();
     let declaration = format!("{:?} {:?} {:?} {is_checkout}", subject.live.release_key(), helm.namespace, helm.files);
-    subject.catalog.findings.check(declaration, subject.workload, || examine(subject, snapshot, naming, helm))
+    subject.catalog.findings.check(&declaration, subject.workload, || examine(subject, snapshot, naming, helm))
 }
 
 fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: &HelmBuild) -> Finding {

@@ -22,7 +22,7 @@ use crate::repository::render::build::Build;
 
 /// A release that may be the workload's, compared with the installed values.
 #[derive(Clone)]
-struct Candidate<'a> {
+pub(crate) struct Candidate<'a> {
     release: &'a Release,
     mismatch: Mismatch,
     /// It could be compared with the cluster.
@@ -49,27 +49,28 @@ pub(crate) fn select_in_helmfiles(
     snapshot: Snapshot<'_>,
     naming: &Naming,
 ) -> Option<Result<Source, PlacementError>> {
-    let all = helmfile_candidates(sought.subject, snapshot, naming);
-    let mut candidates = all.clone();
-    if let Some(environment) = naming.declared_environment().filter(|_| !all.is_empty()) {
-        candidates.retain(|candidate| candidate.release.environment.name == environment);
-        if let Err(error) = check_environment(sought.subject, snapshot, environment, &candidates, all.clone()) {
-            return Some(Err(error));
-        }
-    }
-    candidates.retain(|candidate| reads_named_file(sought.subject, snapshot, naming, candidate.release));
+    let subject = sought.subject;
+    let all = helmfile_candidates(subject, snapshot, naming);
+    let mut candidates = match check_environment(subject, snapshot, naming, all.clone()) {
+        Ok(declared) => declared,
+        Err(error) => return Some(Err(error)),
+    };
+    candidates.retain(|candidate| reads_named_file(subject, snapshot, naming, candidate.release));
     drop_unused(&mut candidates);
     (!candidates.is_empty()).then(|| select_environment(sought, snapshot, naming, candidates, all))
 }
 
-/// Refuses a declared environment that the facts rule out in favor of another.
-fn check_environment<'a>(
+/// Keeps the candidates of the declared environment, if any. Refuses one that the facts rule out in favor of another.
+pub(crate) fn check_environment<'a>(
     subject: Subject<'a>,
     snapshot: Snapshot<'a>,
-    environment: &str,
-    declared: &[Candidate<'a>],
+    naming: &Naming,
     mut all: Vec<Candidate<'a>>,
-) -> Result<(), PlacementError> {
+) -> Result<Vec<Candidate<'a>>, PlacementError> {
+    let Some(environment) = naming.declared_environment().filter(|_| !all.is_empty()) else { return Ok(all) };
+    let mut declared = all.clone();
+    declared.retain(|candidate| candidate.release.environment.name == environment);
+
     drop_unused(&mut all);
     let Some(first) = declared.first() else {
         let release = subject.release_name().to_owned();
@@ -91,10 +92,10 @@ fn check_environment<'a>(
             let description = format!("in environment {}", names(&rivals).join(" or "));
             Finding::Contradicted(contradiction(subject, origin, &first.mismatch, &rival.mismatch, description))
         }
-        None if !all.is_empty() && rival_of(&all, declared).is_some() => Finding::Confirmed,
+        None if !all.is_empty() && rival_of(&all, &declared).is_some() => Finding::Confirmed,
         None => Finding::Neutral,
     };
-    subject.catalog.findings.check(declaration, subject.workload, || finding).map(drop)
+    subject.catalog.findings.check(&declaration, subject.workload, || finding).map(|_| declared)
 }
 
 /// The environments of the workload's release that no fact contradicts.
@@ -175,7 +176,11 @@ fn pipeline(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &Release) -> 
     Pipeline::of(Build::Helm(release.build(snapshot, subject.release_name(), &subject.workload.namespace)))
 }
 
-fn helmfile_candidates<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming) -> Vec<Candidate<'a>> {
+pub(crate) fn helmfile_candidates<'a>(
+    subject: Subject<'a>,
+    snapshot: Snapshot<'a>,
+    naming: &Naming,
+) -> Vec<Candidate<'a>> {
     let mut all = subject
         .helmfile_releases()
         .into_iter()

@@ -1,12 +1,13 @@
 //! Reads and renders the files of a commit or tree. Each is indexed once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
 use super::BranchReader;
 use super::cache::Cache;
+use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::Renderer;
 use crate::repository::committed::{CommitFiles, Footprint, Rendition, SourceQuery};
@@ -34,6 +35,28 @@ impl BranchReader {
         self.with_commit(commit, move |committed| committed.read(&query, earlier.as_ref())).await
     }
 
+    /// Lets the workloads whose sources the branch touches rely on what the others show about their declaration.
+    pub(crate) async fn pool_findings(&self, workloads: &[WorkloadRef]) -> CommandResult<()> {
+        let mut by_base = BTreeMap::<String, Vec<SourceQuery>>::new();
+        for workload in workloads.iter().filter(|_| workloads.len() > 1) {
+            // Its reading reports a failure.
+            let Ok(Ok(query)) = self.query(workload).await else { continue };
+            if query.options.naming.names_chart()
+                && let Ok(deployed) = self.deployed(&query).await?
+            {
+                let at_head = self.footprint(&self.head, &query).await?;
+                if at_head.differs_from(&self.footprint(&deployed.base, &query).await?, &deployed.changed) {
+                    by_base.entry(deployed.base.clone()).or_default().push(Arc::unwrap_or_clone(query));
+                }
+            }
+        }
+
+        for (base, selected) in by_base {
+            self.with_commit(&base, move |committed| committed.pool_findings(&selected)).await?;
+        }
+        Ok(())
+    }
+
     /// The documents of each file at two commits.
     pub(super) async fn documents(
         &self,
@@ -51,10 +74,10 @@ impl BranchReader {
     pub(super) async fn with_commit<T: Send + 'static>(
         &self,
         commit: &str,
-        work: impl FnOnce(&CommitFiles) -> T + Send + 'static,
+        work: impl FnOnce(&mut CommitFiles) -> T + Send + 'static,
     ) -> CommandResult<T> {
         let committed = self.index(commit).await?;
-        let work = move || work(&committed.lock().unwrap_or_else(PoisonError::into_inner));
+        let work = move || work(&mut committed.lock().unwrap_or_else(PoisonError::into_inner));
         blocking(&self.tools, &self.signals, work).await
     }
 
