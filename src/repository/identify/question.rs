@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::guess::deployed::{lasting_mismatch, workload_mismatch};
 use super::guess::helmfile::{possible_environments, select_in_helmfiles};
-use super::guess::release::{InstalledValues, formerly_equal_files, installed_values};
+use super::guess::release::{InstalledValues, formerly_identical_files, installed_values};
 use super::guess::search::select;
 use super::{Basis, Sought};
 use crate::repository::Naming;
@@ -173,7 +173,7 @@ fn only_layers(subject: Subject<'_>, snapshot: Snapshot<'_>, installed: Installe
         merge_maps(&mut values, &layers.iter().map(|file| installed.values_of(file)).collect::<Vec<_>>());
         Mismatch::between(&values, installed.config).source.is_empty() && installed.other_layer(&values).is_none()
     });
-    let former = formerly_equal_files(subject, snapshot);
+    let former = formerly_identical_files(subject, snapshot);
     all.pop().filter(|layers| all.is_empty() && former.iter().all(|file| layers.iter().any(|layer| layer == file)))
 }
 

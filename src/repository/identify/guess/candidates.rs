@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
-use super::release::{installed_values, prefer_equal};
+use super::release::{installed_values, prefer_identical};
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
@@ -203,7 +203,7 @@ fn select_by_facts(
         })
         .unwrap_or_default()
     });
-    prefer_equal(sought, snapshot, &mut sources, values_files, |source, snapshot| match &source.resolved.leaf {
+    prefer_identical(sought, snapshot, &mut sources, values_files, |source, snapshot| match &source.resolved.leaf {
         Build::Helm(helm) => user_values(snapshot, helm),
         // No values equal this.
         _ => Value::Bool(false),

@@ -4,7 +4,7 @@ use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{
-    InstalledValues, drop_files_of_other_releases, formerly_equal_files, has_equalled, installed_values,
+    InstalledValues, drop_files_of_other_releases, formerly_identical_files, installed_values, is_or_was_identical,
 };
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -64,7 +64,7 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     let (installed, Build::Helm(helm)) = (installed_values(subject, snapshot)?, leaf) else { return None };
     let explicit = naming.values_file.as_ref().filter(|_| helm.helmfile.is_none());
     let file = explicit.or(helm.files.last()).filter(|file| !snapshot.files.is_default_values(file))?;
-    if has_equalled(subject, snapshot, file) {
+    if is_or_was_identical(subject, snapshot, file) {
         return None;
     }
 
@@ -72,8 +72,8 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     if let Some(other) = installed.other_layer(&values) {
         return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
     }
-    let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
-    (!installed.matches(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
+    let is_weak_guess = explicit.is_none() && installed.agrees_trivially(&values);
+    (!installed.agrees(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
 }
 
 /// Another values file that had the installed values when they were deployed. The facts speak against it only because
@@ -82,7 +82,7 @@ fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> O
     let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
     let chosen = files.last()?;
 
-    let mut rivals = formerly_equal_files(subject, snapshot);
+    let mut rivals = formerly_identical_files(subject, snapshot);
     rivals.push(chosen);
     drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
     rivals.into_iter().find(|file| file != chosen).map(str::to_owned)
@@ -92,7 +92,8 @@ fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> O
 fn found_only_by_name(sought: Sought<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<Doubt> {
     let installed = installed_values(sought.subject, snapshot).filter(InstalledValues::is_empty)?;
     let Build::Helm(HelmBuild { files, helmfile: None, .. }) = leaf else { return None };
-    let file = files.last().filter(|file| !installed.is_equal_file(file, sought.desired))?;
+    let file =
+        files.last().filter(|file| !installed.is_identical_but_for(&installed.values_of(file), sought.desired))?;
     Some(Doubt::FoundOnlyByName { file: file.clone() })
 }
 

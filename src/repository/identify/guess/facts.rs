@@ -1,7 +1,10 @@
 //! The facts that tell environments apart, and the sources that they rule out.
 //!
-//! A fact is a field of a live object or of the installed values, other than resources, replicas and image tags. It
-//! rules a source out if that source disagrees with it while another one agrees. A field with which no source agrees,
+//! A field is **volatile** if it changes with ordinary deploys: resources, replicas, images, versions and checksums. It
+//! may be newer in git than in the cluster, or be promoted from another environment, so it identifies none.
+//!
+//! A **fact** is any other field of a live object or of the installed values. It rules a source out if that source
+//! disagrees with it while another one agrees. A field with which no source agrees,
 //! such as a secret from outside git, proves nothing. If each source is contradicted by some fact, one is chosen only if
 //! more than twice as many contradict each of the others.
 
@@ -177,8 +180,6 @@ pub(crate) fn rule_out<T>(candidates: &mut Vec<T>, mismatch: impl Fn(&T) -> Mism
     if remaining.collect::<BTreeSet<_>>().len() == 1 { Remaining::Possible } else { Remaining::Contradicted }
 }
 
-/// Whether a field cannot identify an environment, because it is promoted between environments or may be newer in git
-/// than in the cluster.
 pub(crate) fn is_volatile(path: &[Segment]) -> bool {
     is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::candidates::select_among;
 use super::declaration_check::{Finding, contradiction, mismatch_of};
 use super::deployed::lasting_mismatch;
-use super::release::{installed_values, prefer_equal};
+use super::release::{installed_values, prefer_identical};
 use crate::repository::Naming;
 use crate::repository::discovery::helmfile::Release;
 use crate::repository::discovery::subject::Subject;
@@ -134,7 +134,7 @@ fn select_environment<'a>(
 
     let workload = subject.workload.clone();
     let remaining = keep_possible(&mut candidates);
-    prefer_equal(
+    prefer_identical(
         sought,
         snapshot,
         &mut candidates,

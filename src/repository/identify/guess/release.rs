@@ -1,12 +1,20 @@
 //! Comparison of values files with the values of an installed Helm release. Helm stores only the merged values, and not
 //! the files and `--set` flags that they came from.
 //!
-//! For a plain Helm release, these rules choose among the values files:
+//! A file can be like the installed values in three ways, from the weakest to the strongest:
+//!
+//! | the file | may differ in |
+//! |---|---|
+//! | **agrees** | volatile fields, such as resources, replicas and image tags (see `facts.rs`) |
+//! | is **identical but for the goal** | the requests and limits that it already has at their desired amounts |
+//! | is **identical** | nothing |
+//!
+//! For a plain Helm release, these rules choose among the files that agree:
 //!
 //! - `apps/dex/values.yaml` is no rival to `apps/kong/values.yaml` if both `dex` and `kong` are installed. kapr lists
 //!   the names of the releases in all namespaces, or else in the command's.
-//! - A file that equals the installed values wins, unless another one equals those of an earlier revision of the release.
-//! - A file that has equalled them in a recent commit counts as equal, because its change may still wait for a deploy.
+//! - A file that is identical but for the goal wins, unless another one fits an earlier revision of the release.
+//! - A file that was identical in a recent commit counts too, because its change may still wait for a deploy.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
@@ -47,13 +55,13 @@ impl<'a> InstalledValues<'a> {
     }
 
     /// Whether `values` and the release agree on everything but volatile fields.
-    pub(crate) fn matches(&self, values: &Value) -> bool {
+    pub(crate) fn agrees(&self, values: &Value) -> bool {
         contradictions(values, self.config) == 0
             && self.stable_paths().iter().all(|path| !json::get(values, path).is_null())
     }
 
     /// Whether `values` are the installed ones. A quantity may also be the `desired` one, as it is after a commit.
-    pub(crate) fn equals(&self, values: &Value, desired: &ContainerResources) -> bool {
+    pub(crate) fn is_identical_but_for(&self, values: &Value, desired: &ContainerResources) -> bool {
         let is_desired = |path: &JsonPath| {
             let mut quantities = desired.values().flat_map(Resources::present);
             is_resource(path)
@@ -61,6 +69,10 @@ impl<'a> InstalledValues<'a> {
         };
         let is_same = |path: &JsonPath| json::is_same(json::get(values, path), json::get(self.config, path));
         differences(values, self.config).iter().all(|path| is_same(path) || is_desired(path))
+    }
+
+    fn is_identical(&self, values: &Value) -> bool {
+        self.is_identical_but_for(values, &ContainerResources::new())
     }
 
     /// The documents of a values file. A conditional block of a template may or may not apply, so it is taken to agree
@@ -87,11 +99,6 @@ impl<'a> InstalledValues<'a> {
         values
     }
 
-    /// See [`Self::equals`].
-    pub(crate) fn is_equal_file(&self, file: &str, desired: &ContainerResources) -> bool {
-        self.equals(&self.values_of(file), desired)
-    }
-
     /// For a release without values. Any empty file equals those, so it must be named after the release. It may have got
     /// resources since.
     pub(crate) fn empty_files(&self, release: &str) -> Vec<&'a str> {
@@ -108,11 +115,11 @@ impl<'a> InstalledValues<'a> {
     }
 
     /// The files that may be the release's only values file.
-    pub(crate) fn matching_files(&self) -> Vec<&'a str> {
+    pub(crate) fn agreeing_files(&self) -> Vec<&'a str> {
         let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
         let paths = if stable.is_empty() { &all_paths } else { &stable };
         let overlaps = |values: &Value| paths.iter().any(|path| !json::get(values, path).is_null());
-        let mut files = self.find_files(paths, |values| overlaps(values) && self.matches(values));
+        let mut files = self.find_files(paths, |values| overlaps(values) && self.agrees(values));
         // Tags are promoted between environments, but a file with another image belongs to another application.
         let images = all_paths.iter().filter(|path| last_key(path) == "repository").collect::<Vec<_>>();
         let has_images =
@@ -121,9 +128,9 @@ impl<'a> InstalledValues<'a> {
         files
     }
 
-    /// Whether a match proves nothing: every installed value is volatile, so any environment's file would match, and
+    /// Whether their agreement proves nothing: every installed value is volatile, so any environment's file would agree, and
     /// `values` differ from the release in a field other than CPU or memory.
-    pub(crate) fn is_weak_match(&self, values: &Value) -> bool {
+    pub(crate) fn agrees_trivially(&self, values: &Value) -> bool {
         let differs =
             |(path, value): (&JsonPath, &&Value)| !is_resource(path) && json::get(self.config, path) != *value;
         self.stable_paths().is_empty() && leaves(values).iter().any(differs)
@@ -180,14 +187,14 @@ pub(crate) fn installed_values<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>)
 }
 
 /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
-pub(super) fn has_equalled(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &String) -> bool {
+pub(super) fn is_or_was_identical(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &String) -> bool {
     let revisions = DeployHistory::of(subject).deployable(std::slice::from_ref(file));
-    revisions.iter().chain([snapshot.edits]).any(|revision| is_equal_in(subject, revision, file))
+    revisions.iter().chain([snapshot.edits]).any(|revision| is_identical_in(subject, revision, file))
 }
 
 /// The values files that had exactly the installed values when the release was deployed, or later, and have changed
 /// since.
-pub(crate) fn formerly_equal_files<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Vec<&'a str> {
+pub(crate) fn formerly_identical_files<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Vec<&'a str> {
     let files = &subject.catalog.files;
     if installed_values(subject, snapshot).is_none_or(|installed| installed.is_empty()) {
         return Vec::new();
@@ -197,21 +204,21 @@ pub(crate) fn formerly_equal_files<'a>(subject: Subject<'a>, snapshot: Snapshot<
     changed.retain(|file| subject.catalog.may_be_values(file) && !files.is_default_values(file));
     changed.retain(|file| {
         let revisions = DeployHistory::of(subject).since_deploy(std::slice::from_ref(file));
-        revisions.iter().any(|revision| is_equal_in(subject, revision, file))
+        revisions.iter().any(|revision| is_identical_in(subject, revision, file))
     });
     files.texts().map(|(file, _)| file).filter(|file| changed.contains(*file)).collect()
 }
 
-fn is_equal_in(subject: Subject<'_>, revision: &Edits, file: &str) -> bool {
+fn is_identical_in(subject: Subject<'_>, revision: &Edits, file: &str) -> bool {
     let installed = installed_values(subject, Snapshot { files: &subject.catalog.files, edits: revision });
-    installed.is_some_and(|installed| installed.is_equal_file(file, &ContainerResources::new()))
+    installed.is_some_and(|installed| installed.is_identical(&installed.values_of(file)))
 }
 
 /// Keeps the candidates that have exactly the installed values, if any has. One that had those of an earlier
 /// revision stays too, because a hotfix with `--set` may have made the release equal to another environment.
 ///
 /// `values_of` is also asked for the recent revisions of `files_of`.
-pub(super) fn prefer_equal<'a, T>(
+pub(super) fn prefer_identical<'a, T>(
     sought: Sought<'a>,
     snapshot: Snapshot<'a>,
     candidates: &mut Vec<T>,
@@ -220,12 +227,12 @@ pub(super) fn prefer_equal<'a, T>(
 ) {
     let Some(installed) = installed_values(sought.subject, snapshot).filter(|_| candidates.len() > 1) else { return };
     let has = |candidate: &T, config: &'a Value| {
-        InstalledValues { config, ..installed }.equals(&values_of(candidate, snapshot), sought.desired)
+        InstalledValues { config, ..installed }.is_identical_but_for(&values_of(candidate, snapshot), sought.desired)
     };
     let had = |candidate: &T| {
         let revisions = DeployHistory::of(sought.subject).deployable(&files_of(candidate));
         let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..snapshot }));
-        values.any(|values| installed.equals(&values, &ContainerResources::new()))
+        values.any(|values| installed.is_identical(&values))
     };
 
     if candidates.iter().any(|one| has(one, installed.config) || had(one)) {
