@@ -1,6 +1,6 @@
-//! Resource changes in a git work tree: `discovery/` indexes it, `identify/` finds the source of a workload, `edit/` finds and verifies the edit,
-//! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git_change.rs` commits.
-//! `committed/` reads the values that a commit renders.
+//! Resource changes in a git work tree. `discovery/` indexes it, `identify/` finds the source of a workload, `edit/` finds
+//! and verifies the edit, and `readers/` says who else it reaches. `render/` runs kustomize and Helm on a scratch copy,
+//! `consumers/` reads what cannot be rendered, and `git_change.rs` commits. `committed/` reads the values that a commit renders.
 //!
 //! Only `git_change.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 //!
