@@ -52,7 +52,7 @@ impl DeployMethod {
     /// For an edit of an Application that nothing syncs.
     pub(super) fn of_owner(selected: &Source) -> Self {
         match &selected.resolved.parents[..] {
-            // Otherwise, only the user knows the namespace of Argo CD.
+            // A manifest without a namespace cannot be applied, because only the user knows that of Argo CD.
             [stage] if json::namespace(&stage.owner).is_some() => {
                 let entry = stage.build.label();
                 let is_kustomization = is_kustomization(&entry);
@@ -107,7 +107,8 @@ impl DeployMethod {
 }
 
 /// The longest health check of the Flux Kustomizations whose declaration is among the `changed` files. Flux may sync the
-/// merge with the old spec first. That check then waits for the held workload, and the new spec waits for the check.
+/// merge with the old spec first. That check then waits for the workload that `adopt` has paused, and the new spec waits
+/// for the check.
 pub(super) fn health_check(scope: Scope<'_>, changed: &BTreeSet<String>) -> Option<Duration> {
     let stages = scope.source.resolved.parents.iter();
     let declared = stages.filter(|stage| !scope.subject.catalog.inputs(&stage.build).files.is_disjoint(changed));

@@ -1,4 +1,6 @@
 //! The doubts about the values that a branch gives a workload, whoever has written them.
+//!
+//! A doubt is something that kapr could not confirm (see `doubt.rs`). `commit` would call the same edit "not verified".
 
 use std::collections::BTreeSet;
 
@@ -30,7 +32,7 @@ impl CommitFiles {
             .collect()
     }
 
-    /// `head` is this commit's rendition.
+    /// `head` is what this commit gives the workload.
     pub(crate) fn doubts(&self, query: &SourceQuery, head: &Rendition, before: &Before) -> Doubts {
         let mut replaced = before.values.clone();
         replaced.retain(|name, old| head.values.get(name).is_some_and(|new| new != old));
@@ -53,7 +55,8 @@ impl CommitFiles {
         unread.into_iter().chain(plugin).map(|part| format!("not checked: {part}")).collect()
     }
 
-    /// The files that hold the workload's resources or values: those of its last build, and of its innermost owner.
+    /// The files that hold the workload's resources or values: those of the build that renders it, and those that declare
+    /// its Application, Kustomization or `HelmRelease`.
     pub(crate) fn value_files(&self, head: &Rendition) -> BTreeSet<String> {
         let mut files = self.catalog.inputs(&head.leaf).files.clone();
         if let Some(parent) = head.source.resolved.parents.last() {

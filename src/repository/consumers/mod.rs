@@ -104,7 +104,7 @@ impl Consumers {
         let edited = EditedFile::new(scope, file, differs);
         let names = edited.names();
         let mut uses = Vec::new();
-        // The text of a helmfile has only what is not rendered.
+        // An input of the source is no consumer. A helmfile is, because its hooks are commands that kapr does not render.
         let is_rendered = |file: &String| {
             edited.own_inputs.contains(file) && !scope.subject.catalog.helmfiles.state_files.contains(file)
         };
@@ -187,13 +187,13 @@ impl<'a> EditedFile<'a> {
         let inputs = scope.source.resolved.builds().flat_map(|build| catalog.inputs(build).ordered.clone());
         // A chart's directory may also hold the scripts that deploy it.
         let has_chart = scope.source.resolved.builds().any(|build| matches!(build, Build::Helm(_)));
-        let is_modelled = |input: &String| {
+        let is_rendered_input = |input: &String| {
             !has_chart
                 || base_name(input) == "Chart.yaml"
                 || files.chart_of(input).is_none()
                 || catalog.helmfiles.inputs.contains(input)
         };
-        let (own_inputs, own_destination) = (inputs.filter(is_modelled).collect(), Destination::own(scope, file));
+        let (own_inputs, own_destination) = (inputs.filter(is_rendered_input).collect(), Destination::own(scope, file));
         Self { scope, differs, routes, own_inputs, own_destination }
     }
 

@@ -118,6 +118,8 @@ fn is_inherited(scope: Scope<'_>, others: &[Reader<'_>], file: &str) -> bool {
     })
 }
 
+/// A value's home is the file that sets it today for this environment alone.
+///
 /// Other repositories may read a lower layer of values. It counts as this environment's only if the repository declares
 /// the environments, and the layer does not look like a common one.
 fn may_be_home(scope: Scope<'_>, location: &EditLocation) -> bool {

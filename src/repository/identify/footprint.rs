@@ -98,6 +98,7 @@ pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nam
             }
             // A parent cannot be rendered, so any of its files may matter.
             Err(Some(_)) => pipeline.root,
+            // This commit does not have the pipeline's owner.
             Err(None) => continue,
         };
         if matches!(leaf, Build::Unsupported(_)) {
@@ -111,7 +112,7 @@ pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nam
     footprint
 }
 
-/// The further candidates, if the saved file is out of date.
+/// The further candidates, in case the file that `.kapr.yaml` names for the workload is no longer its source.
 fn pipelines_without_entry(
     sought: Sought<'_>,
     snapshot: Snapshot<'_>,

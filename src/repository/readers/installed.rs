@@ -1,15 +1,15 @@
 //! The other installed Helm releases that read an edited values file. For example, the charts `web` and `worker` are both
 //! installed with `production.yaml`, and both read `resources`.
 //!
-//! Helm records neither a release's files nor their order, so only its values can tell. Unless something gives it other
-//! files, they mean this:
+//! Helm records neither a release's files nor their order, so only its values can tell. If neither a helmfile nor
+//! `.kapr.yaml` names the release's files, kapr decides as follows:
 //!
 //! | the release has | an edit that changes it is |
 //! |---|---|
 //! | all values of the file, or of a recent revision | refused |
-//! | the same, but its own amounts for the edited keys, which may come from a later file | not verified |
-//! | the same and more, but the file is named after our release, which has another chart | not verified |
-//! | the same, but another chart that the repository lacks, in another namespace | not verified |
+//! | all values of the file, but its own amounts for the edited keys, which may come from a later file | not verified |
+//! | all values of the file and more, but the file is named after our release, which has another chart | not verified |
+//! | all values of the file, but another chart that the repository lacks, in another namespace | not verified |
 //! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
 //!
 //! A release that lacks a key of the file was not installed with it, because Helm keeps every key that it is given.
@@ -134,7 +134,8 @@ fn possible_values(subject: Subject<'_>, release: &ReleaseValues, file: &str) ->
     values
 }
 
-/// The one that a release has which awaits its upgrade. A file often starts as a copy of another environment's.
+/// The earlier values of the file that a release still has, because it awaits its upgrade. `None` if another file is
+/// named after the release, because a file often starts as a copy of another environment's.
 fn earlier_revision(subject: Subject<'_>, release: &ReleaseValues, file: &str, values: &Value) -> Option<Value> {
     if !release.has_a_key_of(values) {
         return None;
@@ -252,7 +253,7 @@ fn is_of_other_repository(subject: Subject<'_>, other: &OtherRelease, Reading { 
     only_has_the_shape && is_other_software && local_chart(subject, &other.release).is_none()
 }
 
-/// Whether it runs in another namespace, from another chart that this repository lacks. Such charts share files too.
+/// Whether it runs in another namespace, from another chart that this repository lacks. It may still read a global file.
 fn is_stranger(subject: Subject<'_>, other: &OtherRelease) -> bool {
     let is_elsewhere = other.values.namespace != subject.release_namespace();
     is_elsewhere && !has_our_chart(subject, other) && local_chart(subject, &other.release).is_none()
