@@ -84,9 +84,7 @@ impl Repository {
         let release_files = helmfile_values_files(sought, snapshot, naming, error);
         let unmatched_entries =
             question.as_ref().map(|question| unmatched_entries(subject, snapshot, question)).unwrap_or_default();
-        let advice = Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries };
-        super::placement_log::write(self.renders(), || format!("advise {workload} {advice:?}"));
-        advice
+        Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries }
     }
 }
 

@@ -41,7 +41,6 @@ mod memo;
 mod naming;
 pub(crate) mod operated;
 pub(crate) mod other_manifests;
-mod placement_log;
 mod prefer;
 mod readers;
 pub(crate) mod remote_url;
@@ -174,24 +173,6 @@ impl Repository {
     /// The edit that gives the workload the `desired` resources. The flags that name its source are saved in
     /// `.kapr.yaml` as part of the edit. Without such flags, the saved entries apply.
     pub fn place(
-        &self,
-        workload: &WorkloadRef,
-        live: &LiveSource,
-        desired: &ContainerResources,
-        options: &PlacementOptions,
-    ) -> Result<Placement, PlacementError> {
-        let result = self.place_unlogged(workload, live, desired, options);
-        placement_log::write(self.renders(), || {
-            let shown = result.as_ref().map(|one| {
-                let source = one.source.as_ref().map(discovery::pipeline::Pipeline::label);
-                (source, &one.files, one.unverified(), one.also_changes(), &one.unread, &one.inputs, &one.deploy)
-            });
-            format!("place {workload} {shown:?}")
-        });
-        result
-    }
-
-    fn place_unlogged(
         &self,
         workload: &WorkloadRef,
         live: &LiveSource,

@@ -176,15 +176,6 @@ impl CommitFiles {
 
     /// `earlier` is the rendition of the commit that the cluster most resembles. The same source is then read again.
     pub(crate) fn read(&self, query: &SourceQuery, earlier: Option<&Rendition>) -> Result<Rendition, PlacementError> {
-        let result = self.read_unlogged(query, earlier);
-        super::placement_log::write(self.catalog.renderer.runs(), || {
-            let shown = result.as_ref().map(|one| (one.source.pipeline.label(), &one.values, one.source.doubts.text()));
-            format!("read {} {shown:?}", query.workload)
-        });
-        result
-    }
-
-    fn read_unlogged(&self, query: &SourceQuery, earlier: Option<&Rendition>) -> Result<Rendition, PlacementError> {
         self.catalog.renderer.trim_cache();
         let live_values = &query.live_values();
         let snapshot = self.snapshot();
