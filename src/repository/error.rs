@@ -56,6 +56,8 @@ pub enum PlacementError {
     IncompleteSearch { container: String, origin: String, reason: String },
     #[error("{file} overrides the resources of container {container:?}")]
     Overridden { container: String, file: String },
+    #[error("{other} applies {workload} too, and no single edit gives both owners the values")]
+    AppliedTwice { workload: WorkloadRef, other: String },
     /// `other`: another environment that reads the file.
     #[error("editing {file} would also change {other}")]
     Shared { file: String, other: String },
@@ -199,9 +201,11 @@ impl PlacementError {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
             Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
-            Self::SideEffect { .. } | Self::ReplacesPods { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => {
-                1
-            }
+            Self::SideEffect { .. }
+            | Self::ReplacesPods { .. }
+            | Self::InTemplate(_)
+            | Self::SchemaMismatch { .. }
+            | Self::AppliedTwice { .. } => 1,
             _ => 0,
         }
     }

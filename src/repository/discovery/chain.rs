@@ -143,6 +143,13 @@ impl<'a> OwnerChain<'a> {
             && self.is_declared_elsewhere(pipeline)
     }
 
+    /// Whether one root deploys the owners of both pipelines, so that the same controller runs them.
+    pub(crate) fn share_root(&self, ours: &Pipeline, other: &Pipeline) -> bool {
+        let is_below_live_root =
+            self.live.chain().any(|live| self.live_builds(live).iter().any(|build| deploys(build, &other.root)));
+        is_below_live_root || self.catalog.outermost_roots(ours, 0) == self.catalog.outermost_roots(other, 0)
+    }
+
     /// The live object that deploys the first owner of a pipeline.
     pub(crate) fn live_parent(&self, pipeline: &Pipeline) -> Option<&'a Value> {
         let first = &pipeline.hops.first()?.owner;

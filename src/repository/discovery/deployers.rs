@@ -47,6 +47,16 @@ impl Catalog {
         above.filter(|owner| owner.pipeline.hops.len() + 1 == pipeline.hops.len()).collect()
     }
 
+    /// The builds from which the deployers of a pipeline start, or its own first build if nothing deploys that.
+    pub(super) fn outermost_roots(&self, pipeline: &Pipeline, depth: usize) -> BTreeSet<String> {
+        let mut parents = self.deployers(&pipeline.root);
+        parents.retain(|parent| parent.pipeline.root != pipeline.root && depth < MAX_DEPTH);
+        if parents.is_empty() {
+            return [pipeline.root.label()].into();
+        }
+        parents.iter().flat_map(|parent| self.outermost_roots(&parent.pipeline, depth + 1)).collect()
+    }
+
     /// The kustomizations with an owner's `manifest` that one cluster deploys, and on which another cluster builds.
     pub(super) fn inner_roots(&self, manifest: &str) -> BTreeSet<String> {
         let outermost = self.roots(manifest);

@@ -117,7 +117,7 @@ impl Risks {
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
         for Affected { file, name: label, unrendered_reason, relation, workloads } in affected {
             let doubt = match &relation {
-                Relation::Same | Relation::Other => None,
+                Relation::Same | Relation::CoOwner | Relation::Other => None,
                 Relation::UnusedDefault(root) if consumers.deploys_default_environment(root) => None,
                 Relation::UnusedDefault(_) | Relation::Unused => {
                     Some(Doubt::UnusedEnvironmentChanges { environment: label.clone() })

@@ -27,6 +27,7 @@ use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Scope;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::live::{LiveSource, OwnerKind};
+use crate::repository::readers::co_owners;
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::build::Build;
 use crate::repository::{CONFIG_FILE, NamedBy, PlacementOptions, json};
@@ -393,24 +394,40 @@ impl Search<'_> {
                 continue;
             }
             if rendered[container] != self.current[container] {
-                if !self.verifier.changes_twins(&edits) {
+                if self.verifier.left_behind(&self.verifier.scope.source.twins, &edits).is_some() {
                     break;
                 }
-                let mut risks = self.risks.clone();
-                risks.check_followers(self.verifier, location, followers)?;
-                for file in location.setup.keys().chain([&location.file]) {
-                    risks.check_generated(self.verifier, self.consumers, file)?;
-                }
-                risks.check_against_release(self.verifier, &edits, &location.file)?;
-                let trial = TrialEdit::new(self.verifier.scope, &edits, &edited);
-                risks.check_other_environments(self.verifier, self.consumers, &trial)?;
-                risks.check_consumers(self.verifier, self.consumers, &trial)?;
-                risks.side_effects = side_effects;
-                self.risks = risks;
+                self.risks = Risks { side_effects, ..self.risks_of(location, &edits, &edited, followers)? };
                 (self.edits, self.current) = (edits, rendered);
             }
             break;
         }
         Ok(())
+    }
+
+    /// Checks an edit that gives the workload its values.
+    fn risks_of(
+        &self,
+        location: &EditLocation,
+        edits: &Edits,
+        edited: &BTreeSet<&str>,
+        followers: BTreeSet<String>,
+    ) -> Result<Risks, PlacementError> {
+        if let Some(other) = self.verifier.left_behind(&co_owners::pipelines(self.verifier.scope), edits) {
+            let other = other.hops.iter().rfind(|hop| hop.owner.kind != OwnerKind::HelmRelease);
+            let other = other.map(|hop| hop.owner.to_string()).unwrap_or_default();
+            return Err(PlacementError::AppliedTwice { workload: self.verifier.scope.subject.workload.clone(), other });
+        }
+
+        let mut risks = self.risks.clone();
+        risks.check_followers(self.verifier, location, followers)?;
+        for file in location.setup.keys().chain([&location.file]) {
+            risks.check_generated(self.verifier, self.consumers, file)?;
+        }
+        risks.check_against_release(self.verifier, edits, &location.file)?;
+        let trial = TrialEdit::new(self.verifier.scope, edits, edited);
+        risks.check_other_environments(self.verifier, self.consumers, &trial)?;
+        risks.check_consumers(self.verifier, self.consumers, &trial)?;
+        Ok(risks)
     }
 }

@@ -215,14 +215,18 @@ impl<'a> Verifier<'a> {
         is_missing && path == [&block[..block.len() - 1], &[json::key("name")]].concat()
     }
 
-    /// Whether the edit reaches every environment that the cluster may be.
-    pub(crate) fn changes_twins(&self, edits: &Edits) -> bool {
-        let Scope { subject: Subject { catalog, .. }, snapshot: old_tree, .. } = self.scope;
-        let new_tree = Snapshot { edits, ..old_tree };
-        let resources = |twin: &Pipeline| {
-            let (output, position) = self.render_leaf(new_tree, &twin.resolve(catalog, new_tree).ok()?.leaf);
-            Some(self.resources(&output.objects[position?]))
-        };
-        self.scope.source.twins.iter().all(|twin| resources(twin) == resources(&self.scope.source.pipeline))
+    /// The first of the `others` that does not give the workload the same resources as its source after an edit.
+    pub(crate) fn left_behind<'p>(&self, others: &'p [Pipeline], edits: &Edits) -> Option<&'p Pipeline> {
+        let snapshot = Snapshot { edits, ..self.scope.snapshot };
+        others.iter().find(|other| {
+            self.resources_from(other, snapshot) != self.resources_from(&self.scope.source.pipeline, snapshot)
+        })
+    }
+
+    fn resources_from(&self, pipeline: &Pipeline, snapshot: Snapshot<'_>) -> Option<ContainerResources> {
+        let subject = self.scope.subject;
+        let leaf = pipeline.resolve(subject.catalog, snapshot).ok()?.leaf;
+        let (output, position) = self.render_leaf(snapshot, &narrow(subject.catalog, &leaf, &subject.definitions()));
+        Some(self.resources(&output.objects[position?]))
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! The list renders no edit. `trial.rs` finds out which of the readers an edit changes. Scripts are in `consumers/`.
 
+pub(crate) mod co_owners;
 mod helmfile;
 pub(crate) mod installed;
 mod owners;
@@ -36,6 +37,8 @@ pub(crate) struct Reader<'a> {
 pub(crate) enum Relation {
     /// It is that environment, a part of it, or meant to inherit its changes.
     Same,
+    /// It applies the same object to the same cluster, and perhaps more. See `co_owners.rs`.
+    CoOwner,
     Other,
     /// Probably nothing deploys it: a parked copy of a declaration, or an entry for an earlier cluster.
     Unused,

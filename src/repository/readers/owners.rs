@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::co_owners::is_co_owner;
 use super::{Reader, ReaderKind, Relation};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::{Catalog, DeclaredOwner};
@@ -45,6 +46,8 @@ pub(super) fn declared<'a>(scope: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
             Relation::Same
         } else if subject.catalog.is_parked_copy(&owner.pipeline, &source.pipeline, snapshot) {
             Relation::Unused
+        } else if is_co_owner(scope, owner) {
+            Relation::CoOwner
         } else {
             Relation::Other
         };

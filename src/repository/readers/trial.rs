@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::co_owners::further_objects;
 use super::helmfile::{may_use_chart, omitted, reads_in_chart, reads_in_manifests};
 use super::{Reader, ReaderKind, Readers, Relation, installed};
 use crate::repository::discovery::catalog::DeclaredOwner;
@@ -75,9 +76,14 @@ impl<'a> TrialEdit<'a> {
         affected
     }
 
-    /// An installed release that may override the edit becomes a possible reader.
+    /// An installed release that may override the edit becomes a possible reader. A co-owner is another environment as
+    /// far as it deploys more.
     fn effect(&self, reader: &mut Reader<'_>, file: &str) -> Differs {
         match &reader.kind {
+            ReaderKind::Owner(owner) if reader.relation == Relation::CoOwner => {
+                reader.relation = Relation::Other;
+                self.further_objects_differ(owner)
+            }
             ReaderKind::Owner(owner) => self.owner_differs(owner),
             ReaderKind::Plugin(owner) => Err(owner.leaf.label()),
             ReaderKind::Undescribed => Ok(true),
@@ -141,6 +147,26 @@ impl<'a> TrialEdit<'a> {
             [Err(Some(reason)), Err(_)] if reads_edit => Err(reason),
             [Err(_), Err(_)] => Ok(false),
         }
+    }
+
+    fn further_objects_differ(&self, owner: &DeclaredOwner) -> Differs {
+        let catalog = self.scope.subject.catalog;
+        if self.scope.source.resolved.builds().any(|build| *build == owner.leaf)
+            || !self.edited.iter().any(|file| owner.leaf_reads(file))
+        {
+            return Ok(false);
+        }
+
+        let build = narrow(catalog, &owner.leaf, self.edited);
+        let outputs = [self.before, self.after].map(|tree| {
+            let mut output = Output::clone(&catalog.renderer.render(tree, &build, None));
+            output.objects = further_objects(self.scope, tree, &output.objects);
+            Arc::new(output)
+        });
+        differ(&outputs, || {
+            let again = catalog.renderer.render_again(self.before, &build, None, &outputs[0]);
+            further_objects(self.scope, self.before, &again.objects)
+        })
     }
 
     fn release_differs(&self, release: &Release, file: &str) -> Differs {

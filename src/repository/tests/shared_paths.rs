@@ -1,4 +1,6 @@
-//! Flux Kustomizations that deploy one path to several namespaces.
+//! Flux Kustomizations that deploy one path: to several namespaces or clusters, or twice to the same one.
+
+use rstest::rstest;
 
 use super::lineage::{committed, query};
 use super::*;
@@ -46,4 +48,55 @@ fn the_other_environments_of_a_helm_release_are_named() {
     tree.live.workload["metadata"]["labels"]["helm.toolkit.fluxcd.io/namespace"] = json!("shop");
     let (others, _) = after_a_cut(tree, "apps/web.yaml", &release);
     assert_eq!(others, ["Kustomization test (clusters/all.yaml)"]);
+}
+
+/// The root of the cluster deploys `apps` and `team`. Both apply the directory `base`, and `apps` owns the workload.
+fn applied_twice(fields_of_team: &str) -> WorkTree {
+    let team = flux_kustomization("team", "base") + fields_of_team;
+    WorkTree::new(&BASE).flux("kustomize", "apps").with(&[
+        ("base/kustomization.yaml", "namespace: shop\nresources: [web.yaml]\n"),
+        ("cluster/root.yaml", &flux_kustomization("root", "cluster")),
+        ("cluster/apps.yaml", &flux_kustomization("apps", "base")),
+        ("cluster/team.yaml", &team),
+    ])
+}
+
+#[rstest]
+#[case::same_object("", "base/web.yaml")]
+#[case::other_namespace("  targetNamespace: test\n", "cluster/apps.yaml")]
+#[case::other_cluster("  kubeConfig: {secretRef: {name: standby}}\n", "cluster/apps.yaml")]
+#[ignore = "needs kubectl"]
+fn only_owners_of_the_same_object_are_one_environment(#[case] fields: &str, #[case] file: &str) {
+    assert_eq!(applied_twice(fields).edit(&[file]).unverified(), None);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_second_owner_that_would_keep_its_value_refuses_the_edit() {
+    let pins =
+        PINS_CPU.replace("PATH", "/spec/template/spec/containers/1/resources/requests/cpu").replace("1}", "100m}");
+    let refusal = applied_twice(&pins).refusal();
+    assert_eq!(
+        refusal,
+        "Kustomization team applies deployment/web too, and no single edit gives both owners the values"
+    );
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn another_environment_of_the_second_owner_still_counts() {
+    let tree = applied_twice("").with(&[
+        ("cluster/team.yaml", &flux_kustomization("team", "all")),
+        ("all/kustomization.yaml", "resources: [../base, ../test]\n"),
+        ("test/kustomization.yaml", "namespace: test\nresources: [../base]\n"),
+    ]);
+    assert!(matches!(tree.place(), Err(PlacementError::Shared { .. })), "{:?}", tree.place());
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_helm_release_that_is_applied_twice_is_edited_for_both() {
+    let release = helm_release("  values: {resources: {requests: {cpu: 100m}}}\n");
+    let mut tree = applied_twice("").with(&[("base/web.yaml", &release)]).flux("helm", "web");
+    tree.edit(&["base/web.yaml"]);
 }
