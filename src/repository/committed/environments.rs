@@ -10,8 +10,8 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::identify::Scope;
-use crate::repository::live::{GitOpsOwner, OwnerKind};
-use crate::repository::readers::{ReaderKind, Readers};
+use crate::repository::live::OwnerKind;
+use crate::repository::readers::{ReaderKind, Readers, Relation};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, Manifests};
 
@@ -84,49 +84,25 @@ impl CommitFiles {
         let shared = inputs.intersection(changed).map(String::as_str).collect::<BTreeSet<_>>();
 
         let scope = Scope { subject: self.subject(query), snapshot: self.snapshot(), source: &source.source };
-        let mut owners = Vec::new();
-        let mut roots = BTreeSet::new();
-        for file in &shared {
-            for reader in Readers::of(scope, file).0 {
-                match reader.kind {
-                    ReaderKind::Owner(owner) if owner.leaf_reads(file) => owners.push(owner),
-                    ReaderKind::Unowned(_) if self.catalog.roots(file).contains(&reader.name) => {
-                        roots.extend([reader.name])
-                    }
-                    _ => {}
+        let mut environments = Environments::default();
+        for reader in shared.iter().flat_map(|file| Readers::of(scope, file).others()) {
+            match reader.kind {
+                _ if reader.relation != Relation::Other => {}
+                // Nothing shows that the set has a further cluster.
+                ReaderKind::Owner(owner) if is_placeholder(owner) && owner.leaf.label() == source.leaf.label() => {}
+                ReaderKind::Owner(owner) if shared.iter().any(|file| owner.leaf_reads(file)) => {
+                    let output = self.catalog.renderer.render(
+                        self.snapshot(),
+                        &narrow(&self.catalog, &owner.leaf, &shared),
+                        None,
+                    );
+                    environments.0.insert(reader.name, output.incomplete_reason.is_none().then_some(output));
                 }
+                ReaderKind::Unowned(Build::Manifests(_)) => environments.0.extend([(reader.name, None)]),
+                _ => {}
             }
         }
-
-        let mut environments = Environments::default();
-        for owner in owners.iter().filter(|owner| !self.is_own_environment(owner, query, source)) {
-            let build = narrow(&self.catalog, &owner.leaf, &shared);
-            let output = self.catalog.renderer.render(self.snapshot(), &build, None);
-            let known = if output.incomplete_reason.is_none() { Some(output) } else { None };
-            environments.0.insert(owner.pipeline.label(), known);
-        }
-
-        roots.retain(|root| !inputs.contains(root) && !owners.iter().any(|owner| owner.leaf_reads(root)));
-        roots.retain(|root| source.source.pipeline.hops.is_empty() || *root != source.source.pipeline.root.label());
-        environments.0.extend(roots.into_iter().map(|root| (root, None)));
         environments
-    }
-
-    fn is_own_environment(&self, owner: &DeclaredOwner, query: &SourceQuery, source: &Rendition) -> bool {
-        let ours = &source.source.pipeline;
-        if ours.starts_with(&owner.pipeline) || self.catalog.is_parked_copy(&owner.pipeline, ours, self.snapshot()) {
-            return true;
-        }
-        let Some(hop) = owner.pipeline.hops.last() else { return false };
-        if is_placeholder(owner) {
-            return owner.leaf.label() == source.leaf.label();
-        }
-
-        // A source that was read through the live owner does not lead to that owner's declaration.
-        let is_declared = ours.hops.iter().any(|hop| hop.owner.kind != OwnerKind::HelmRelease);
-        let mut live =
-            query.live.owner().into_iter().chain(query.live.owners.iter().filter_map(GitOpsOwner::from_object));
-        !is_declared && owner.leaf.label() == ours.root.label() && live.any(|live| live.matches(&hop.owner))
     }
 }
 

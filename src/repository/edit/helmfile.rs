@@ -9,28 +9,21 @@ use crate::core::model::resources::ResourceKey;
 use crate::manifest::path::{Content, Segment, Shape, segments};
 use crate::repository::discovery::helmfile::{self, Layer};
 use crate::repository::files::Snapshot;
-use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, key, string};
-use crate::repository::readers::{ReaderKind, Readers, Relation};
 use crate::repository::render::build::HelmfileRelease;
 use crate::source::diagnostic::InputError;
 
 /// Locations for the key at `path` in the values of a release, highest precedence first.
-pub(super) fn in_release(scope: Scope<'_>, id: &HelmfileRelease, path: &[Segment], shape: Shape) -> Vec<EditLocation> {
-    let Some(release) = helmfile::release(scope.snapshot, id) else { return Vec::new() };
-    let values = release.values(scope.snapshot);
-    let layers = values.layers.iter().chain(release.settings()).chain(release.state_layers());
-    let mut shared = layers.map(|layer| &layer.file).collect::<BTreeSet<_>>();
-    shared.retain(|file| {
-        Readers::of(scope, file).0.iter().any(|reader| {
-            let ReaderKind::Helmfile(other) = reader.kind else { return false };
-            reader.relation == Relation::Other && other.environment != id.environment && other.reads(file)
-        })
-    });
-
+pub(super) fn in_release(
+    snapshot: Snapshot<'_>,
+    id: &HelmfileRelease,
+    path: &[Segment],
+    shape: Shape,
+) -> Vec<EditLocation> {
+    let Some(release) = helmfile::release(snapshot, id) else { return Vec::new() };
+    let values = release.values(snapshot);
     let location = |layer: &Layer, path: &[Segment], shape| {
         let preference = match json::get(&layer.values, path) {
-            _ if shared.contains(&layer.file) => Preference::LastResort,
             Value::Null => Preference::Nearby,
             _ => Preference::Existing,
         };
@@ -56,7 +49,7 @@ pub(super) fn in_release(scope: Scope<'_>, id: &HelmfileRelease, path: &[Segment
     }
     locations.extend(values.layers.iter().rev().map(|layer| location(layer, path, shape)));
 
-    if let Some(file) = release.missing_last_file().filter(|file| scope.snapshot.files.may_create(file)) {
+    if let Some(file) = release.missing_last_file().filter(|file| snapshot.files.may_create(file)) {
         locations.push(EditLocation::new(file, [&[Segment::Document(0)], path].concat(), shape, Preference::New));
     }
     locations

@@ -38,8 +38,8 @@ pub(crate) enum Preference {
     New,
     /// A new entry in the patches of a Flux Kustomization or an Application.
     Owner,
-    /// A base from which another overlay takes the same values.
-    Inherited,
+    /// A file that another environment reads.
+    Shared,
     /// A lower layer of values, which other environments are likely to read, or a patch with another purpose.
     LastResort,
 }
@@ -57,6 +57,11 @@ pub(crate) struct EditLocation {
 }
 
 impl EditLocation {
+    /// All that an edit there writes.
+    pub(super) fn files(&self) -> impl Iterator<Item = &String> {
+        self.setup.keys().chain([&self.file])
+    }
+
     pub(crate) fn new(file: &str, path: JsonPath, shape: Shape, preference: Preference) -> Self {
         Self { file: file.to_owned(), path, shape, preference, setup: Edits::new(), addition: None }
     }
@@ -159,7 +164,7 @@ pub(crate) fn in_values(scope: Scope<'_>, path: &[Segment], shape: Shape) -> Vec
     let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
     let mut layers = Layers { scope, path, shape, locations: Vec::new() };
     if let Some(id) = &helm.helmfile {
-        layers.locations = in_release(scope, id, path, shape);
+        layers.locations = in_release(scope.snapshot, id, path, shape);
     }
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {

@@ -9,8 +9,10 @@
 //! 2. A file that has other resources of the container.
 //! 3. The workload's manifest, its general patch, or the last values file.
 //! 4. A new patch, section or last values file, and then a new entry in the patches of the owner.
-//! 5. A lower layer of values, or a patch with another purpose, such as `replicas.yaml`.
-//! 6. The owner's own file, if nothing in the repository syncs it.
+//! 5. A file that another environment reads, even if it overrides the value today. Once its override is reverted, it would
+//!    get the value of this one.
+//! 6. A lower layer of values, or a patch with another purpose, such as `replicas.yaml`.
+//! 7. The owner's own file, if nothing in the repository syncs it.
 //!
 //! A lower layer of Helm values comes first only if the repository declares the owner. It does not if it looks like a
 //! common one, such as `common.yaml`, or is a chart's `values.yaml` below another values file.
@@ -19,103 +21,53 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::documents::{Addressees, SourceDocument, input_documents};
+use super::documents::SourceDocument;
 use super::locations::{EditLocation, Preference};
 use crate::core::model::resources::Resources;
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, Shape, dotted, value_at};
-use crate::repository::committed::settings::mentions_resources;
 use crate::repository::consumers::stages::{stages, words};
-use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::files::{Snapshot, base_name, folder};
-use crate::repository::identify::{Scope, Source};
+use crate::repository::identify::Scope;
 use crate::repository::json::{self, items, leaves, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
-use crate::repository::readers::{Reader, ReaderKind, Readers, Relation};
+use crate::repository::readers::Readers;
 use crate::repository::render::build::Build;
 
 /// The words in the name of a patch that say nothing about its purpose.
 const GENERAL_WORDS: &str = "patch patches patched overlay override overrides custom merge strategic json values \
     deploy sts ds helm release hr app yaml yml";
 
-/// Sorts first an unshared file that sets one of the `remaining` values today, and last a file that nothing syncs.
+/// The fields are in the order of their weight.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_away_from_home: bool,
+    is_unsynced: bool,
+    preference: Preference,
+    /// The number of other environments that take values from its files.
+    sharers: usize,
+    preference_if_unshared: Preference,
+}
+
+/// `snapshot` has the edits so far, and `remaining` the values that the container still needs.
 pub(super) fn sort(scope: Scope<'_>, snapshot: Snapshot<'_>, remaining: &Resources, locations: &mut [EditLocation]) {
-    let files = locations.iter().flat_map(|location| location.setup.keys().chain([&location.file]));
-    let files = files.cloned().collect::<BTreeSet<_>>();
-    let others: BTreeMap<_, Vec<_>> =
-        files.iter().map(|file| (file, Readers::of(scope, file).others().collect())).collect();
+    let files = locations.iter().flat_map(EditLocation::files).cloned().collect::<BTreeSet<_>>();
+    let sharers: BTreeMap<_, _> =
+        files.iter().map(|file| (file, Readers::of(scope, file).sharers(scope, file))).collect();
 
     locations.sort_by_cached_key(|location| {
-        let of_file = &others[&location.file];
-        let is_home = may_be_home(scope, location)
-            && sets_any(snapshot, location, remaining)
-            && !of_file.iter().any(|other| shares(scope.source, other, &location.file));
-        let mut files = location.setup.keys().chain([&location.file]);
-        let is_unsynced = !is_home && files.clone().any(|file| is_unsynced(scope, file));
-        if !is_home && location.preference < Preference::New && is_inherited(scope, of_file, &location.file) {
-            return (true, is_unsynced, Preference::Inherited);
+        let sharers = location.files().map(|file| sharers[file]).max().unwrap_or_default();
+        let is_home = sharers == 0 && may_be_home(scope, location) && sets_any(snapshot, location, remaining);
+        let own = if is_home { Preference::Existing } else { location.preference };
+        Rank {
+            is_away_from_home: !is_home,
+            is_unsynced: !is_home && location.files().any(|file| is_unsynced(scope, file)),
+            preference: if sharers > 0 { own.max(Preference::Shared) } else { own },
+            sharers,
+            preference_if_unshared: own,
         }
-        if !is_home
-            && location.preference < Preference::Owner
-            && files.any(|file| is_deployed_alike(scope.source, &others[file], file))
-        {
-            return (true, is_unsynced, Preference::Inherited);
-        }
-        (!is_home, is_unsynced, if is_home { Preference::Existing } else { location.preference })
     });
-}
-
-/// An owner that is only declared in the file, beside the workload's own, does not share its values.
-fn shares(source: &Source, other: &Reader<'_>, file: &str) -> bool {
-    match other.kind {
-        ReaderKind::Owner(owner) => owner.leaf_reads(file) || owner.pipeline.root != source.pipeline.root,
-        ReaderKind::Unowned(_) => true,
-        _ => false,
-    }
-}
-
-/// Whether another environment deploys the same path with this file, and patches no resources. See [`is_inherited`].
-fn is_deployed_alike(selected: &Source, others: &[Reader<'_>], file: &str) -> bool {
-    others.iter().any(|reader| {
-        let ReaderKind::Owner(other) = reader.kind else { return false };
-        let Build::Manifests(manifests) = &other.leaf else { return false };
-        let may_override = !manifests.components.is_empty()
-            || manifests.overlay.values().any(|field| mentions_resources(&field.to_string()));
-        let mut own_builds = selected.resolved.builds().skip(1);
-
-        other.leaf_reads(file)
-            && !may_override
-            && own_builds.any(|build| matches!(build, Build::Manifests(own) if own.entries == manifests.entries))
-            && reader.relation == Relation::Other
-    })
-}
-
-/// Whether another overlay takes the workload from this file, and has no resources of its own for it. An edit there
-/// would cost a build of that overlay, only to be refused.
-fn is_inherited(scope: Scope<'_>, others: &[Reader<'_>], file: &str) -> bool {
-    let Scope { subject, snapshot, source } = scope;
-    let leaf = &source.resolved.leaf;
-    let (Build::Manifests(_), Some(workload), None) = (leaf, &source.rendered, &subject.live.operated) else {
-        return false;
-    };
-    let own = subject.catalog.inputs(leaf);
-
-    others.iter().any(|reader| {
-        let (ReaderKind::Owner(DeclaredOwner { leaf: other, .. }) | ReaderKind::Unowned(other)) = &reader.kind else {
-            return false;
-        };
-        let inputs = subject.catalog.inputs(other);
-        let reads_our_overlay = own.kustomizations.iter().all(|own| inputs.files.contains(own));
-        if !inputs.files.contains(file) || reads_our_overlay {
-            return false;
-        }
-        let documents = input_documents(subject.catalog, snapshot, &[other], &["ontainers"]);
-        let addressees = Addressees::of(subject.catalog, snapshot, other, &documents, workload);
-        let mut patches =
-            documents.iter().filter(|one| !own.files.contains(&one.file) && !addressees.is_for_another(one));
-        !patches.any(|patch| patch.value["resources"].is_null() && patch.value.to_string().contains("resources"))
-    })
 }
 
 /// A value's home is the file that sets it today for this environment alone.

@@ -421,7 +421,7 @@ impl Search<'_> {
 
         let mut risks = self.risks.clone();
         risks.check_followers(self.verifier, location, followers)?;
-        for file in location.setup.keys().chain([&location.file]) {
+        for file in location.files() {
             risks.check_generated(self.verifier, self.consumers, file)?;
         }
         risks.check_against_release(self.verifier, edits, &location.file)?;

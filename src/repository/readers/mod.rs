@@ -81,6 +81,19 @@ impl<'a> Readers<'a> {
         Self(kinds.into_iter().flat_map(|list| list(scope, file)).collect())
     }
 
+    /// The number of other environments that take this workload's values from the file.
+    pub(crate) fn sharers(self, Scope { source, .. }: Scope<'_>, file: &str) -> usize {
+        let own_environment = source.resolved.leaf.helmfile().map(|id| &id.environment);
+        let sharers = self.0.iter().filter(|reader| match reader.kind {
+            _ if reader.relation != Relation::Other => false,
+            // Another owner that is only declared in the same file has a section of its own.
+            ReaderKind::Owner(owner) => owner.leaf_reads(file) || owner.pipeline.root != source.pipeline.root,
+            ReaderKind::Helmfile(release) => own_environment != Some(&release.environment),
+            _ => true,
+        });
+        sharers.count()
+    }
+
     /// Those that are not the workload's own environment.
     pub(crate) fn others(self) -> impl Iterator<Item = Reader<'a>> {
         self.0.into_iter().filter(|reader| reader.relation != Relation::Same)

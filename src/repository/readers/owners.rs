@@ -82,8 +82,13 @@ fn stands_for_live(Scope { subject, snapshot, source }: Scope<'_>, owner: &Decla
     let Ok(resolved) = owner.pipeline.resolve(subject.catalog, snapshot) else {
         return false;
     };
+
+    // A branch may have changed the sources of the owner through which the workload is read.
+    let has_our_build = is_own && owner.leaf == source.pipeline.root;
+    let fields: &[_] =
+        if has_our_build { &["destination"] } else { &["source", "sources", "sourceHydrator", "destination"] };
     let is_same = |declared: &Value| {
-        ["source", "sources", "sourceHydrator", "destination"].iter().all(|field| {
+        fields.iter().all(|field| {
             let [declared, live] = [declared, live].map(|owner| &owner["spec"][field]);
             let is_unexpanded = |path: &JsonPath| is_own && json::string(json::get(declared, path)).contains("{{");
             json::differences(declared, live).iter().all(is_unexpanded)

@@ -252,3 +252,14 @@ fn a_stage_on_which_another_builds_is_an_environment_of_its_own() {
     tree.options.naming.file = Some("staging".to_owned());
     tree.edit(&[CONFIG_FILE, "staging/kustomization.yaml", "staging/web-resources.yaml"]);
 }
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_base_is_left_alone_although_the_other_overlay_hides_it() {
+    let hiding = format!("resources: [../base]\nnamespace: live\n{}", inline(JSON_PATCH));
+    let mut tree = WorkTree::new(&BASE).with(&[
+        ("live/kustomization.yaml", &hiding),
+        ("test/kustomization.yaml", "resources: [../base]\nnamespace: shop\n"),
+    ]);
+    assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified(), None);
+}
