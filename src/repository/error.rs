@@ -56,6 +56,10 @@ pub enum PlacementError {
     IncompleteSearch { container: String, origin: String, reason: String },
     #[error("{file} overrides the resources of container {container:?}")]
     Overridden { container: String, file: String },
+    #[error(
+        "a targetPath in the valuesFrom of {owner} sets resources, and no edit is sure to reach container {container:?}"
+    )]
+    TargetPath { container: String, owner: String },
     #[error("{other} applies {workload} too, and no single edit gives both owners the values")]
     AppliedTwice { workload: WorkloadRef, other: String },
     /// `other`: another environment that reads the file.

@@ -16,3 +16,4 @@ pub(crate) mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod renames;
 pub(crate) mod subject;
+pub(crate) mod values_from;

@@ -8,7 +8,8 @@ use super::argo_directory::{is_applied, is_jsonnet, selected_files};
 use super::argo_files::ArgoSource;
 use super::argo_helm::{argo_helm, remote_chart};
 use super::flux_artifact::{self, Artifact, IgnoreRule};
-use crate::manifest::path::{json_documents, segments};
+use super::values_from;
+use crate::manifest::path::json_documents;
 use crate::repository::deploy::HEAD;
 use crate::repository::files::{Files, child, folder, join};
 use crate::repository::json::{self, items, merge_maps, string};
@@ -342,17 +343,7 @@ impl SourceResolver {
         } else {
             helm.chart_files = paths.map(|path| ChartValuesFile { path, position: 0 }).collect();
         }
-        for reference in items(&spec["valuesFrom"]) {
-            let is_referenced = |object: &&Value| object["kind"] == "ConfigMap" && refers_to(reference, object);
-            let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
-            let data = siblings.iter().find(is_referenced).map(|object| &object["data"][key]);
-            match (data, reference["targetPath"].as_str()) {
-                (Some(value), Some(path)) => json::set(&mut helm.values, &segments(path), value.clone()),
-                (Some(text), None) => merge_maps(&mut helm.values, &json_documents(string(text))),
-                (None, _) => helm.uses_release_values = true,
-            }
-        }
-        merge_maps(&mut helm.values, std::slice::from_ref(&spec["values"]));
+        values_from::resolve(&mut helm, owner, siblings);
         Build::Helm(helm)
     }
 

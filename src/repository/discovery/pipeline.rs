@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::application_set::{expand, is_application_set};
 use super::catalog::Catalog;
 use super::helmfile;
-use super::owner::refers_to;
+use super::values_from::{ValuesReference, with_resolved};
 use crate::repository::files::{Files, Snapshot, is_kustomization};
-use crate::repository::json::{self, items};
+use crate::repository::json;
 use crate::repository::live::GitOpsOwner;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmBuild};
@@ -116,20 +116,22 @@ impl ParentStage {
         others.any(|other| other.pipeline.hops.last().is_none_or(|hop| !hop.owner.is(&self.owner)))
     }
 
-    /// The rendered objects, except the pipeline's owners and the ConfigMaps that only this owner takes values from.
+    /// The rendered objects, except the pipeline's owners and the ConfigMaps that this owner takes values from. Another
+    /// release that reads one of those has its own values in place of the reference.
+    ///
     /// Unless the stage has an owner too, it also leaves out the objects of the last build, which are `deployed`: a
     /// kustomization may list an Application beside the directories that the Application deploys.
     pub(crate) fn siblings(&self, catalog: &Catalog, pipeline: &ResolvedPipeline, deployed: &[Value]) -> Vec<Value> {
         let deployed = if self.has_owner(catalog) { &[] } else { deployed };
         let objects = &self.output.objects;
-        let reads = |reader: &Value, object| {
-            items(&reader["spec"]["valuesFrom"]).iter().any(|reference| refers_to(reference, object))
-        };
-        let is_only_for_owner =
-            |object| reads(&self.owner, object) && objects.iter().filter(|reader| reads(reader, object)).count() == 1;
-        let rendered = objects.iter().filter(|object| !pipeline.has_owner(object) && !is_only_for_owner(object));
+        let (own_values, others): (Vec<_>, Vec<_>) =
+            objects.iter().partition(|object| ValuesReference::all(&self.owner).any(|one| one.refers_to(object)));
+        let own_values = own_values.into_iter().cloned().collect::<Vec<_>>();
+
+        let rendered = others.into_iter().filter(|object| !pipeline.has_owner(object));
         let deployed = deployed.iter().map(object_key).collect::<BTreeSet<_>>();
-        let rendered = rendered.filter(|object| !deployed.contains(&object_key(object))).cloned();
+        let rendered = rendered.filter(|object| !deployed.contains(&object_key(object)));
+        let rendered = rendered.map(|object| with_resolved(object, &own_values));
         rendered.chain(generated_owners(&catalog.files, objects).filter(|object| !pipeline.has_owner(object))).collect()
     }
 }

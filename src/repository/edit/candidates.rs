@@ -1,6 +1,7 @@
 //! All locations that are tried for a container, as far as the user's flags allow them.
 
-use super::locations::{EditLocation, at_values_path, in_manifests, in_values};
+use super::layers::{at_values_path, in_values};
+use super::locations::{EditLocation, in_manifests};
 use super::probe::Probe;
 use super::templates::in_templates;
 use super::verify::Verifier;

@@ -21,6 +21,7 @@ pub(crate) mod forecast;
 pub(crate) mod generated;
 mod helmfile;
 pub(crate) mod hooks;
+mod layers;
 mod locations;
 pub(super) mod order;
 mod owner_entries;

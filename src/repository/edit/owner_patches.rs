@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::documents::input_documents;
 use super::generated::is_marked;
-use super::locations::{EditLocation, Preference, values_prefixes};
+use super::layers::values_prefixes;
+use super::locations::{EditLocation, Preference};
 use super::owner_entries::{Added, PatchingOwner};
 use super::patches::{Addition, addition_for, guard};
 use crate::core::model::resources::ContainerResources;

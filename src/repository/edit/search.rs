@@ -17,10 +17,12 @@ use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
-use crate::manifest::path::Shape;
+use crate::manifest::path::{Shape, dotted};
+use crate::repository::committed::settings::mentions_resources;
 use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::{DeployMethod, health_check};
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
+use crate::repository::discovery::values_from::ValuesReference;
 use crate::repository::doubt::Doubts;
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
@@ -327,6 +329,11 @@ impl Search<'_> {
         };
         if let Some(file) = scope.subject.override_files(&scope.source.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
+        }
+        let mut references =
+            scope.source.resolved.parents.last().into_iter().flat_map(|stage| ValuesReference::all(&stage.owner));
+        if references.any(|one| one.target_path().is_some_and(|path| mentions_resources(&dotted(&path)))) {
+            return PlacementError::TargetPath { container, owner: scope.source.pipeline.label() };
         }
         let origin = match (scope.source.naming.values_paths.get(name), scope.source.naming.values_file.as_ref()) {
             (Some(path), Some(file)) => format!("{path} of {file}"),

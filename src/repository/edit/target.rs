@@ -19,7 +19,7 @@
 use serde_json::Value;
 
 use super::flat_keys::{self, FlatKeys};
-use super::locations::{in_values, path_below_layer};
+use super::layers::{in_values, path_below_layer};
 use super::probe::is_block;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};

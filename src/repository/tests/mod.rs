@@ -31,6 +31,7 @@ mod saved_overlays;
 mod setups;
 mod shared_paths;
 mod sparse_values;
+mod values_from;
 mod without_tools;
 
 use std::collections::BTreeMap;

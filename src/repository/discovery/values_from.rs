@@ -1,0 +1,88 @@
+//! The `valuesFrom` of a Flux `HelmRelease`: which key of which `ConfigMap` each entry reads, and what that gives.
+
+use serde_json::{Value, json};
+
+use super::owner::refers_to;
+use crate::manifest::path::{Segment, json_documents};
+use crate::repository::json::{self, JsonPath, items, merge_maps, string};
+use crate::repository::render::build::HelmBuild;
+use crate::repository::render::set_flag;
+
+pub(crate) struct ValuesReference<'a> {
+    release: &'a Value,
+    entry: &'a Value,
+}
+
+impl<'a> ValuesReference<'a> {
+    /// Lowest precedence first.
+    pub(crate) fn all(release: &'a Value) -> impl DoubleEndedIterator<Item = Self> {
+        items(&release["spec"]["valuesFrom"]).iter().map(move |entry| Self { release, entry })
+    }
+
+    /// `None` for a Secret, which kapr never reads.
+    pub(crate) fn config_map(&self) -> Option<&'a str> {
+        self.entry["name"].as_str().filter(|_| self.entry["kind"] == "ConfigMap")
+    }
+
+    pub(crate) fn key(&self) -> &'a str {
+        self.entry["valuesKey"].as_str().unwrap_or("values.yaml")
+    }
+
+    /// Set if the key holds one value, and not a document.
+    pub(crate) fn target_path(&self) -> Option<JsonPath> {
+        self.entry["targetPath"].as_str().filter(|path| !path.is_empty()).map(set_flag::path)
+    }
+
+    pub(crate) fn refers_to(&self, object: &Value) -> bool {
+        let namespaces = json::namespace(self.release).zip(json::namespace(object));
+        refers_to(self.entry, object) && namespaces.is_none_or(|(own, other)| own == other)
+    }
+
+    /// The text of its key, if its `ConfigMap` is among the objects.
+    fn data<'o>(&self, objects: &'o [Value]) -> Option<&'o Value> {
+        self.config_map()?;
+        Some(&objects.iter().find(|object| self.refers_to(object))?["data"][self.key()])
+    }
+}
+
+/// Gives a build the values of a release. `siblings`: the objects that were rendered together with it.
+pub(super) fn resolve(helm: &mut HelmBuild, release: &Value, siblings: &[Value]) {
+    for reference in ValuesReference::all(release).filter(|reference| reference.target_path().is_none()) {
+        match reference.data(siblings) {
+            Some(text) => merge_maps(&mut helm.values, &json_documents(string(text))),
+            None => helm.uses_release_values = true,
+        }
+    }
+    merge_maps(&mut helm.values, std::slice::from_ref(&release["spec"]["values"]));
+
+    // A `targetPath` can override the inline values.
+    for reference in ValuesReference::all(release) {
+        let Some(path) = reference.target_path() else { continue };
+        if let Some(value) = reference.data(siblings) {
+            json::set(&mut helm.values, &path, value.clone());
+        } else {
+            helm.uses_release_values = true;
+            remove(&mut helm.values, &path);
+        }
+    }
+}
+
+fn remove(values: &mut Value, path: &[Segment]) {
+    let Some((Segment::Key(key), parent)) = path.split_last() else { return };
+    if let Value::Object(mut map) = json::get(values, parent).clone() {
+        map.remove(key);
+        json::set(values, parent, Value::Object(map));
+    }
+}
+
+/// The object with the values that it reads in place of its references to the `config_maps`. Their names may end in a
+/// hash of all their keys, which says nothing about this one.
+pub(super) fn with_resolved(object: &Value, config_maps: &[Value]) -> Value {
+    let mut resolved = object.clone();
+    for (index, reference) in ValuesReference::all(object).enumerate() {
+        if let Some(values) = reference.data(config_maps) {
+            resolved["spec"]["valuesFrom"][index] = json!({reference.key(): values});
+        }
+    }
+    resolved
+}
