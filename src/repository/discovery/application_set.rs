@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::glob::{Glob, Wildcards};
+use crate::core::preflight::capacity::trial_room::selects;
 use crate::manifest::path::{dotted, json_documents};
 use crate::repository::files::{Files, ancestors, base_name, folder};
 use crate::repository::json::{self, items, leaves, string};
@@ -39,15 +40,16 @@ pub(crate) fn reads_parameters_from(set: &Value, file: &str) -> bool {
 
 /// The Applications of a set. Those that need cluster labels or a template function are omitted.
 pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
-    let template = &set["spec"]["template"];
-    let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
-    application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
-    let parameter_sets = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
+    let generators = items(&set["spec"]["generators"]).iter();
+    let parameter_sets = generators.flat_map(|generator| {
+        let selected = generate(files, generator).into_iter().filter(|parameters| may_select(generator, parameters));
+        selected.map(move |parameters| (generator, parameters))
+    });
     // Owners are identified by name, so make the placeholder cluster's name unique in each parameter set.
-    let applications = parameter_sets.enumerate().map(|(index, mut parameters)| {
+    let applications = parameter_sets.enumerate().map(|(index, (generator, mut parameters))| {
         let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
         names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
-        substitute(&application, &parameters)
+        substitute(&application_template(set, generator), &parameters)
     });
     let is_complete = |application: &Value| {
         let spec = &application["spec"];
@@ -56,6 +58,43 @@ pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
             .all(|part| !part.to_string().contains("{{"))
     };
     applications.filter(is_complete).collect()
+}
+
+/// The fields of a generator's own template replace those of the set's, unless they are empty.
+fn application_template(set: &Value, generator: &Value) -> Value {
+    let mut template = set["spec"]["template"].clone();
+    let own = generator.as_object().into_iter().flat_map(Map::values).map(|kind| &kind["template"]);
+    own.for_each(|own| override_fields(&mut template, own));
+
+    let metadata = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
+    json!({"apiVersion": set["apiVersion"], "kind": "Application", "metadata": metadata, "spec": template["spec"]})
+}
+
+fn override_fields(template: &mut Value, own: &Value) {
+    match own {
+        Value::Object(fields) if template.is_object() => {
+            fields.iter().for_each(|(name, value)| override_fields(&mut template[name], value));
+        }
+        _ if own.is_null() || own == "" || *own == json!([]) => {}
+        _ => template.clone_from(own),
+    }
+}
+
+/// Whether the `selector` of a generator may keep these parameters. It does if kapr lacks one, such as a label of a cluster.
+fn may_select(generator: &Value, parameters: &Parameters) -> bool {
+    let selector = &generator["selector"];
+    let is_list = generator["list"].is_object();
+    let of_expressions = items(&selector["matchExpressions"]).iter().map(|expression| string(&expression["key"]));
+    let mut keys =
+        selector["matchLabels"].as_object().into_iter().flat_map(Map::keys).map(String::as_str).chain(of_expressions);
+    let is_known = is_list || keys.all(|key| parameters.get(key).is_some_and(|value| !value.contains(OTHER_CLUSTER)));
+
+    !selector.is_object() || !is_known || selects(&json!({"labelSelector": selector}), &json!({"labels": parameters}))
+}
+
+/// Whether a set patches the files that its Applications read, with a template that kapr does not run.
+pub(crate) fn patches_sources(set: &Value) -> bool {
+    ["valueFiles", "path:"].iter().any(|field| string(&set["spec"]["templatePatch"]).contains(field))
 }
 
 /// The parameter sets of a generator, one for each Application.

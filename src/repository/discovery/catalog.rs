@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::application_set::{expand, is_application_set};
+use super::application_set::{expand, is_application_set, patches_sources};
 use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
@@ -267,7 +267,7 @@ impl Catalog {
         let Some(text) = self.files.text(file).filter(|text| declares_owner(text)) else { return false };
         let is_known = |object: &Value| match OwnerKind::of(object) {
             Some(kind) => kind != OwnerKind::HelmRelease,
-            None => !is_application_set(object) || !expand(&self.files, object).is_empty(),
+            None => !is_application_set(object) || !expand(&self.files, object).is_empty() && !patches_sources(object),
         };
         let objects = objects(json_documents(text));
         !objects.is_empty() && objects.iter().all(is_known)

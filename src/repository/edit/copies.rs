@@ -56,6 +56,18 @@ pub(super) fn take(changes: &mut Changes<'_>, before: &Value, after: &Value) -> 
     described
 }
 
+/// The same for the amounts of a `ResourceQuota` that a chart derives from its requests.
+pub(super) fn take_quotas(changes: &mut Changes<'_>) -> BTreeSet<String> {
+    let mut described = BTreeSet::new();
+    for (position, (old, new)) in changes.objects().enumerate() {
+        let is_quota = [old, new].iter().all(|object| object["kind"] == "ResourceQuota");
+        described.extend(changes.take_named(position, |path| {
+            (is_quota && path.starts_with(&["spec", "hard"].map(key))).then(|| format!("spec.hard of {}", label(old)))
+        }));
+    }
+    described
+}
+
 fn is_valid(workload: &Value) -> bool {
     json::containers(workload).all(|(_, one)| json::resources(&one["resources"]).request_above_limit().is_none())
 }

@@ -144,7 +144,11 @@ fn only_match(
             .windows(2)
             .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
         let is_specific = || own_tokens.iter().all(|token| dotted(path).to_lowercase().contains(token));
-        !block.is_empty() && agrees && !is_other_container && is_specific()
+        !block.is_empty()
+            && agrees
+            && !is_other_container
+            && is_specific()
+            && !names_another(values, path, name, &own_tokens)
     });
     let has_key = |path: &JsonPath, is_match: &dyn Fn(&str) -> bool| {
         path.iter().any(|segment| matches!(segment, Segment::Key(key) if is_match(key)))
@@ -152,4 +156,20 @@ fn only_match(
     prefer(&mut candidates, |(path, _)| has_key(path, &|key| name == key || name.ends_with(&format!("-{key}"))));
     prefer(&mut candidates, |(path, _)| has_key(path, &|key| key == container));
     candidates.pop().filter(|_| candidates.is_empty()).map(|(_, target)| target)
+}
+
+/// Whether a key on the path only contains the workload's name, as `externalWebhooks` does for `shop-webhooks`. It does if
+/// a word comes before that name, or if the key beside it is the name itself.
+fn names_another(values: &Value, path: &[Segment], workload: &str, own_tokens: &[&str]) -> bool {
+    let own = own_tokens.concat();
+    (1..=path.len()).filter(|_| !own.is_empty()).any(|depth| {
+        let key = letters(last_key(&path[..depth]));
+        let starts_with_name = workload.split('-').any(|token| key.starts_with(token));
+        let mut siblings = json::get(values, &path[..depth - 1]).as_object().into_iter().flatten();
+        key != own && key.contains(&own) && (!starts_with_name || siblings.any(|(other, _)| letters(other) == own))
+    })
+}
+
+fn letters(key: &str) -> String {
+    key.to_lowercase().replace(['-', '_'], "")
 }

@@ -152,6 +152,8 @@ impl<'a> Verifier<'a> {
         let accepts_copies =
             self.options.accepts_followers() && matches!(self.scope.source.resolved.leaf, Build::Helm(_));
         let copies = if accepts_copies { copies::take(&mut changes, before, workload) } else { BTreeSet::new() };
+        let accepts_quotas = self.options.allow_shared || self.options.take_out.is_some();
+        let quotas = if accepts_quotas && accepts_copies { copies::take_quotas(&mut changes) } else { BTreeSet::new() };
         let sharers = changes.take_sharers(&self.options.sharers, &self.scope.subject.workload.namespace);
 
         let blocks = changes.paths_in(position).filter_map(|path| self.block_with(path)).cloned().collect();
@@ -164,7 +166,7 @@ impl<'a> Verifier<'a> {
             Some(field) if !is_allowed => EditVerdict::SideEffect { field, blocks, sharers },
             _ => EditVerdict::Clean {
                 resources: self.resources(workload),
-                side_effects: changes.by_workload().into_iter().map(Hint::from).chain(copies).collect(),
+                side_effects: changes.by_workload().into_iter().chain(quotas).map(Hint::from).chain(copies).collect(),
                 followers,
             },
         }

@@ -104,3 +104,21 @@ fn an_init_container_does_not_follow_beyond_its_limit() {
     let refusal = tree.refusal();
     assert!(refusal.contains("a request of container db of ") && refusal.ends_with("more than its limit"), "{refusal}");
 }
+
+#[rstest]
+#[case::quota("kind: ResourceQuota, spec: {hard: {cpu: AMOUNT }}", true)]
+#[case::scope_of_a_quota("kind: ResourceQuota, spec: {scopes: [ AMOUNT ]}", false)]
+#[case::other_kind("kind: LimitRange, spec: {hard: {cpu: AMOUNT }}", false)]
+#[ignore = "needs helm"]
+fn allow_shared_accepts_only_the_amounts_of_a_quota(#[case] fields: &str, #[case] is_accepted: bool) {
+    let fields = fields.replace("AMOUNT", "{{ .Values.resources.requests.cpu }}");
+    let object = format!("{{apiVersion: v1, metadata: {{name: web}}, {fields} }}\n");
+    let mut tree = super::helm::environments(super::helm::BLOCK, RESOURCES, RESOURCES)
+        .with(&[("chart/templates/quota.yaml", &object)]);
+    tree.options.allow_followers = true;
+    assert!(matches!(tree.place(), Err(PlacementError::SideEffect { .. })));
+
+    tree.options.allow_shared = true;
+    let named = tree.place().ok().map(|placement| Vec::from_iter(placement.also_changes()));
+    assert_eq!(named, is_accepted.then(|| vec!["spec.hard of ResourceQuota web".to_owned()]));
+}

@@ -12,6 +12,7 @@ mod declarations;
 mod deployed;
 mod downloads;
 mod followers;
+mod generators;
 mod helm;
 mod helmfile;
 mod kustomize;

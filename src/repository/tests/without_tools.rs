@@ -412,3 +412,17 @@ fn a_merge_generator_declares_shared_paths(#[case] base: &str, #[case] path: &st
         Err(error) => assert!(is_shared && matches!(error, PlacementError::Shared { .. }), "{error}"),
     }
 }
+
+#[rstest]
+#[case::own_key("hooks", true)]
+#[case::with_a_suffix("hooksServer", true)]
+#[case::of_another_workload("externalHooks", false)]
+fn an_unrendered_block_must_be_named_after_its_workload(#[case] key: &str, #[case] is_own: bool) {
+    let values = format!("{key}: {{resources: {{requests: {{cpu: 250m}}}}}}\n");
+    let mut tree = tree(&[("values.yaml", &values)]);
+    tree.workload_name = "web-hooks";
+    tree.live.workload = json_documents(WEB).remove(0);
+    tree.live.workload["metadata"]["labels"] = json!({"app.kubernetes.io/instance": "web"});
+    tree.options.naming.values_file = Some("values.yaml".to_owned());
+    assert_eq!(tree.place().is_ok(), is_own, "{:?}", tree.place());
+}
