@@ -54,7 +54,7 @@ const OF_KUSTOMIZATION: &[(&str, Role)] = &[
     ("helmChartInflationGenerator.values", Role::Data),
 ];
 
-/// The other fields of a kustomization. kapr does not enable Helm, so `helmGlobals` reads nothing.
+/// The other fields of a kustomization. kapr reads `helmGlobals` itself, and never enables Helm.
 const WITHOUT_REFERENCES: &[&str] = &[
     "apiVersion",
     "kind",

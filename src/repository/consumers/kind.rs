@@ -75,10 +75,8 @@ pub(super) fn read(catalog: &Catalog, file: &str) -> Option<(Kind, String)> {
         || has_name(TOOL_NAMES) && !is_in(&SCRIPT_DIRECTORIES) && !has_extension("sh mk")
         || !is_script && TOOL_MARKERS.iter().any(|marker| text.contains(marker))
         || ["@pulumi/kubernetes", "pulumi_kubernetes"].iter().any(|marker| text.contains(marker));
-    let kind = if text.len() > MAX_BYTES || catalog.declares_known_owners(file) {
+    let kind = if text.len() > MAX_BYTES || catalog.declares_known_owners(file) || is_kustomization(file) {
         return None;
-    } else if is_kustomization(file) {
-        return text.contains("helmCharts:").then(|| (Kind::DeployTool, inflated_charts(&text)));
     } else if text.starts_with("#!") {
         Kind::Script
     } else if is_tool {
@@ -96,17 +94,4 @@ pub(super) fn read(catalog: &Catalog, file: &str) -> Option<(Kind, String)> {
         .any(|word| text.contains(word));
     (is_related || !has_extension("py rb js mjs cjs ts tsx jsx go java kt rs c h cc cpp cs php"))
         .then_some((kind, text))
-}
-
-/// A kustomization reduced to the paths of its local `helmCharts`. kapr renders the rest of it.
-fn inflated_charts(text: &str) -> String {
-    let value =
-        |line: &'_ str, key: &str| Some(line.trim_start_matches([' ', '-']).strip_prefix(key)?.trim().to_owned());
-    let home = text.lines().find_map(|line| value(line, "chartHome:")).unwrap_or_else(|| "charts".to_owned());
-    let line = |line: &str| match value(line, "name:") {
-        Some(name) => format!("chart: {home}/{name}\n"),
-        None if line.starts_with("namespace:") => format!("{line}\n"),
-        None => "\n".to_owned(),
-    };
-    text.lines().map(line).collect()
 }

@@ -185,7 +185,7 @@ fn with_empty_patches(build: &Build, patched: &Build) -> Option<Build> {
     Some(Build::Manifests(own))
 }
 
-/// Reduces a directory of independent entries to those that read one of the `focus` files or a remote base. A build
+/// Reduces a directory of independent entries to those that read one of the `focus` files, a remote base or a chart. A build
 /// whose owner adds kustomization fields or components is unchanged.
 pub(crate) fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -> Build {
     let mut build = build.clone();
@@ -199,7 +199,7 @@ pub(crate) fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -
                 return focus.contains(catalog.files.resolve(entry));
             }
             let inputs = catalog.inputs(&Build::of_file(entry));
-            inputs.has_remote || focus.iter().any(|file| inputs.files.contains(*file))
+            inputs.has_unlisted_objects || focus.iter().any(|file| inputs.files.contains(*file))
         });
     }
     build

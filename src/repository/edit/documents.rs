@@ -82,7 +82,11 @@ pub(super) fn input_documents(
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
     let files = manifests.flat_map(|build| catalog.renderer.input_files(snapshot, build).into_iter().rev());
     let mut collected = Vec::new();
-    for file in files.filter(|file| snapshot.files.is_manifest(file) && snapshot.files.link_target(file).is_none()) {
+    for file in files.filter(|file| {
+        snapshot.files.is_manifest(file)
+            && !snapshot.files.is_chart_template(file)
+            && snapshot.files.link_target(file).is_none()
+    }) {
         let text = snapshot.masked_text(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
             collected.extend(catalog.parsed_files.documents(&file, &text).into_iter().rev());

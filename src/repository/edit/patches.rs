@@ -127,7 +127,7 @@ impl<'a> Overlay<'a> {
                 manifests.find(|manifest| manifest["kind"] == *kind && may_become(json::name(manifest), name));
             let original = original.map(|manifest| (json::name(manifest), json::namespace(manifest)));
             let identities = original.into_iter().chain([(name, None), (name, json::namespace(object))]).collect();
-            let includes_it = inputs.has_remote || definitions.iter().any(|one| inputs.files.contains(*one));
+            let includes_it = inputs.has_unlisted_objects || definitions.iter().any(|one| inputs.files.contains(*one));
             includes_it.then_some(Self {
                 scope,
                 file,

@@ -14,7 +14,7 @@
 //! | the owner's source is not found | |
 //! | a `*.gotmpl` file has unknown actions | only its plain lines are edited |
 //! | an Argo CD plugin renders the manifest or kustomization | it is edited if it has the live resources, or with `--file` |
-//! | the kustomization has `helmCharts` | only its plain manifests are edited |
+//! | an entry of `helmCharts` cannot be rendered | only its plain manifests are edited |
 
 use serde_json::Value;
 

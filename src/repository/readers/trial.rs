@@ -233,7 +233,7 @@ pub(super) fn differ([old, new]: &[Arc<Output>; 2], rerender: impl Fn() -> Vec<V
 }
 
 /// The tree without the generators that kapr cannot run, such as a plugin that decrypts secrets. They only add objects, so
-/// an edit reaches none that does not name an edited file. `None` if one does, or if there are none.
+/// an edit reaches none that does not name an edited file. `None` if one does, if a chart is edited, or if there are none.
 fn without_generators(tree: Snapshot<'_>, kustomizations: &BTreeSet<String>, edited: &BTreeSet<&str>) -> Option<Edits> {
     let (mut edits, mut removed) = (tree.edits.clone(), String::new());
     for file in kustomizations {
@@ -246,5 +246,6 @@ fn without_generators(tree: Snapshot<'_>, kustomizations: &BTreeSet<String>, edi
             edits.insert(file.clone(), Value::Object(fields.clone()).to_string());
         }
     }
-    (!removed.is_empty() && !edited.iter().any(|file| removed.contains(base_name(file)))).then_some(edits)
+    let may_reach = edited.iter().any(|file| removed.contains(base_name(file)) || tree.files.chart_of(file).is_some());
+    (!removed.is_empty() && !may_reach).then_some(edits)
 }

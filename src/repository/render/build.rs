@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 
 use super::capabilities::Capabilities;
+use super::inflate::local_charts;
 use super::set_flag;
 use crate::manifest::path::json_documents;
 use crate::manifest::references::{self, Reference, Role};
@@ -242,8 +243,8 @@ pub(crate) struct Inputs {
     pub files: BTreeSet<String>,
     /// The kustomization files that are built, as opposed to only being the target of a link.
     pub kustomizations: BTreeSet<String>,
-    /// A kustomization has a remote base or file.
-    pub has_remote: bool,
+    /// A kustomization has a remote base or file, or a chart, so no manifest shows all of its objects.
+    pub has_unlisted_objects: bool,
     /// A kustomization does more than list resources and set a namespace.
     pub has_transformers: bool,
 }
@@ -298,15 +299,19 @@ impl Inputs {
         self.has_transformers |= ["patches", "replacements", "transformers", "namePrefix", "nameSuffix"]
             .iter()
             .any(|field| text.contains(field));
-        for reference in json_documents(text).iter().flat_map(references::of_kustomization) {
-            self.add_reference(files, folder(file), &reference);
+        for document in &json_documents(text) {
+            for reference in references::of_kustomization(document) {
+                self.add_reference(files, folder(file), &reference);
+            }
+            self.has_unlisted_objects |= !items(&document["helmCharts"]).is_empty();
+            local_charts(files, file, document).iter().for_each(|chart| self.add_chart(files, chart));
         }
         self.ordered.extend(is_new.then(|| file.to_owned()));
     }
 
     /// Adds what a kustomization in `directory` refers to.
     fn add_reference(&mut self, files: &Files, directory: &str, reference: &Reference) {
-        self.has_remote |= reference.is_url();
+        self.has_unlisted_objects |= reference.is_url();
         let Some(path) = &join(directory, &reference.target) else { return };
         if let Some(base) = files.kustomization(path)
             && reference.may_be_directory()

@@ -128,8 +128,20 @@ impl Renderer {
         unpacked: &Unpacked,
         validation: Validation,
     ) -> Result<String, ToolError> {
+        self.run_template_with(snapshot, helm, release, unpacked, validation, &["--skip-tests"])
+    }
+
+    pub(super) fn run_template_with(
+        &self,
+        snapshot: Snapshot<'_>,
+        helm: &HelmBuild,
+        release: Option<&Value>,
+        unpacked: &Unpacked,
+        validation: Validation,
+        switches: &[&str],
+    ) -> Result<String, ToolError> {
         let directory = self.prepare_scratch(snapshot, &[])?;
-        let mut flags = vec!["--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
+        let mut flags = vec![format!("--namespace={}", helm.namespace)];
 
         let mut layers = Vec::from_iter(release_values(snapshot, helm, release).as_ref().map(Value::to_string));
         layers.extend(values_files(snapshot, helm, Some(unpacked)));
@@ -146,7 +158,7 @@ impl Renderer {
         let flags = flags.iter().map(String::as_str).collect::<Vec<_>>();
         let chart = unpacked.directory.to_string_lossy();
         let run = |more: &[&str]| {
-            let args = [&["template"], more, &flags, &["--", &helm.release_name, &chart]].concat();
+            let args = [&["template"], switches, more, &flags, &["--", &helm.release_name, &chart]].concat();
             self.tools.helm(directory.path(), &args)
         };
         if validation == Validation::Check {

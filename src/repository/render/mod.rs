@@ -22,6 +22,7 @@ mod chart;
 mod confine;
 mod download;
 pub(crate) mod helm;
+mod inflate;
 mod owner_fields;
 pub(crate) mod schema;
 pub(crate) mod set_flag;
@@ -94,6 +95,8 @@ pub struct Renderer {
     /// The charts in the scratch directory, by a hash of their source and the edits to their files.
     charts: Memo<u64, Result<Arc<Unpacked>, Output>>,
     schema_checks: Memo<ChartSource, CheckedValues>,
+    /// The output of each entry of `helmCharts`, by its build and its flags. A patch does not change it.
+    inflated: Memo<(RenderKey, Vec<&'static str>), Result<String, Output>>,
     /// See `take_transient_failure`.
     transient_failures: Mutex<HashMap<ThreadId, String>>,
 }
@@ -108,6 +111,7 @@ impl Renderer {
             reserved: AtomicUsize::new(0),
             charts: Memo::default(),
             schema_checks: Memo::default(),
+            inflated: Memo::default(),
             transient_failures: Mutex::default(),
         })
     }
@@ -206,6 +210,7 @@ impl Renderer {
         release: Option<&Value>,
         first: &Output,
     ) -> Output {
+        self.inflated.clear();
         let second = self.render_uncached(snapshot, build, release);
         if second.incomplete_reason == first.incomplete_reason { second } else { first.clone() }
     }
@@ -239,12 +244,31 @@ impl Renderer {
         let incomplete = match confine::obstacle(snapshot, manifests, &self.tools) {
             Some(Obstacle::Unreadable(reason)) => return Output::unavailable(reason),
             Some(Obstacle::Incomplete(reason)) => Output::unavailable(reason),
-            None => match self.kustomize(snapshot, manifests, &files) {
-                Ok(text) => return Output::complete(objects(json_documents(&text))),
-                Err(error) => Output::failed(&error),
+            None => match self.inflate_and_build(snapshot, build, manifests, files) {
+                Ok(objects) => return Output::complete(objects),
+                Err(output) => output,
             },
         };
         Output { objects: approximate(snapshot, manifests), ..incomplete }
+    }
+
+    fn inflate_and_build(
+        &self,
+        snapshot: Snapshot<'_>,
+        build: &Build,
+        manifests: &Manifests,
+        mut files: Vec<String>,
+    ) -> Result<Vec<Value>, Output> {
+        let inflated = self.inflate(snapshot, &self.inputs(snapshot.files, build).kustomizations)?;
+        files.extend(inflated.keys().cloned());
+        let edits =
+            if inflated.is_empty() { None } else { Some(snapshot.edits.clone().into_iter().chain(inflated).collect()) };
+
+        let snapshot = Snapshot { edits: edits.as_ref().unwrap_or(snapshot.edits), ..snapshot };
+        let text = self.kustomize(snapshot, manifests, &files).map_err(|error| Output::failed(&error))?;
+        let mut objects = objects(json_documents(&text));
+        objects.iter_mut().for_each(inflate::remove_annotation);
+        Ok(objects)
     }
 
     fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {

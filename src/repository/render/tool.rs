@@ -25,7 +25,7 @@ const CAUSES: &Causes = &[
     ("unknown flag", TOO_OLD),
     ("loading KV pairs", "a ConfigMap or Secret generator has an invalid or missing source"),
     ("no such file or directory", "a file is missing or not tracked"),
-    ("--enable-helm", "helmCharts is not supported"),
+    ("--enable-helm", "kapr inflates only the helmCharts of this repository's own kustomizations"),
     ("external plugins disabled", "plugins are not supported"),
     ("find unique target for patch", "a patch has no unique target"),
     ("failing loading", "a reference of the chart's schema is unavailable"),

@@ -158,16 +158,6 @@ fn a_kustomize_error_is_not_quoted() {
     assert!(reason.contains("Secret generator") && !reason.contains("hunter2"), "{reason}");
 }
 
-#[test]
-#[ignore = "needs kubectl"]
-fn a_workload_from_helm_charts_is_refused() {
-    let mut tree = WorkTree::new(&[("prod/kustomization.yaml", "helmCharts: [{name: web}]\n")]);
-    assert!(tree.refusal().starts_with("no tracked file produces deployment/web"));
-    tree.options.naming.file = Some("prod".to_owned());
-    let refusal = tree.refusal();
-    assert!(refusal.contains("kubectl kustomize failed: helmCharts is not supported"), "{refusal}");
-}
-
 #[rstest]
 #[case::omitted_from_the_approximation(inline(JSON_PATCH))]
 #[case::approximated("labels: [{pairs: {env: prod, tier: web}, includeTemplates: true}]\n".to_owned())]

@@ -14,6 +14,7 @@ mod downloads;
 mod followers;
 mod generators;
 mod helm;
+mod helm_charts;
 mod helmfile;
 mod kustomize;
 mod lineage;

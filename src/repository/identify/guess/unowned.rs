@@ -8,7 +8,7 @@ use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Snapshot, default_values, is_kustomization};
+use crate::repository::files::{Snapshot, child, default_values, is_kustomization};
 use crate::repository::identify::Sought;
 
 use crate::repository::live::{GitOpsOwner, OwnerKind};
@@ -24,7 +24,10 @@ pub(crate) fn unowned_pipelines(sought: Sought<'_>, snapshot: Snapshot<'_>, nami
     let mut pipelines = Vec::new();
     // A manifest with the name of a workload that Helm installed is a sample or a leftover.
     if subject.live.release_name().is_none() || naming.file.is_some() {
-        pipelines = subject.catalog.pipelines_deploying(&subject.definitions());
+        let charts = subject.local_charts().into_iter().map(|chart| child(chart, "Chart.yaml")).collect::<Vec<_>>();
+        let mut files = subject.definitions();
+        files.extend(charts.iter().map(String::as_str).filter(|chart| subject.catalog.readers(chart).next().is_some()));
+        pipelines = subject.catalog.pipelines_deploying(&files);
     }
     // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
     // another kustomization includes it or nothing else was found.
@@ -73,8 +76,11 @@ fn helm_build(subject: Subject<'_>, file: &str) -> Build {
 /// The builds that may have installed the workload's chart.
 fn installed_chart_builds(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Build> {
     let subject = sought.subject;
-    let charts = subject.local_charts();
+    let mut charts = subject.local_charts();
     let Some(installed) = installed_values(subject, snapshot) else {
+        // The kustomization that inflates a chart is the source of its workloads.
+        let is_installed = subject.live.release_name().is_some();
+        charts.retain(|chart| is_installed || subject.catalog.readers(&child(chart, "Chart.yaml")).next().is_none());
         let builds = charts
             .iter()
             .flat_map(|chart| subject.catalog.chart_builds(chart, subject.release_name(), &subject.workload.namespace));

@@ -1,0 +1,229 @@
+//! The `helmCharts` of a kustomization.
+//!
+//! kapr never passes `--enable-helm`, because a branch could then run Helm plugins, also from a remote base. It renders
+//! each entry itself, and lists the output as a resource in the scratch copy.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::archive::is_safe_path;
+use super::build::{Build, ChartSource, HelmBuild};
+use super::capabilities::Capabilities;
+use super::{Output, Renderer, objects};
+use crate::manifest::path::json_documents;
+use crate::repository::files::{Edits, Files, Snapshot, child, folder, join};
+use crate::repository::json::items;
+
+/// With this annotation, kustomize 5.8 leaves an object's namespace to its chart.
+const GENERATED: &str = "internal.config.kubernetes.io/helm-generated";
+
+/// Any other field is refused. `configHome` would choose the directory of Helm's plugins.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Globals {
+    chart_home: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+struct Entry {
+    name: String,
+    repo: String,
+    version: String,
+    release_name: Option<String>,
+    namespace: Option<String>,
+    values_file: Option<String>,
+    values_inline: Option<Value>,
+    additional_values_files: Vec<String>,
+    values_merge: Option<Merge>,
+    #[serde(rename = "includeCRDs")]
+    include_crds: bool,
+    skip_hooks: bool,
+    skip_tests: bool,
+    api_versions: Vec<String>,
+    kube_version: Option<String>,
+}
+
+/// The default, and the only mode in which inline values are an ordinary layer.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Merge {
+    Override,
+}
+
+impl Entry {
+    /// A copy in the repository comes before a download.
+    fn chart(&self, files: &Files, kustomization: &str, globals: &Globals) -> Result<ChartSource, &'static str> {
+        if !is_safe_path(&self.name) || self.name.is_empty() || self.name.starts_with('-') {
+            return Err("has an invalid name");
+        }
+
+        let mut home = globals.chart_home.clone().unwrap_or_else(|| "charts".to_owned());
+        if !self.repo.is_empty() && !self.version.is_empty() {
+            home = format!("{home}/{}-{}", self.name, self.version);
+        }
+        let directory =
+            in_repository(kustomization, &format!("{home}/{}", self.name)).ok_or("is outside the repository")?;
+        if files.is_chart(&files.canonical(&directory)) {
+            return Ok(ChartSource::Local(files.canonical(&directory)));
+        }
+
+        if !["https://", "http://", "oci://"].iter().any(|scheme| self.repo.starts_with(scheme)) {
+            return Err("is neither in git nor in an HTTP or OCI repository");
+        }
+        Ok(ChartSource::Remote {
+            repository: self.repo.clone(),
+            name: self.name.clone(),
+            version: self.version.clone(),
+        })
+    }
+
+    fn flags(&self) -> Vec<&'static str> {
+        let flags =
+            [("--include-crds", self.include_crds), ("--no-hooks", self.skip_hooks), ("--skip-tests", self.skip_tests)];
+        flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect()
+    }
+}
+
+fn in_repository(kustomization: &str, path: &str) -> Option<String> {
+    join(folder(kustomization), path).filter(|_| !path.starts_with('/') && !path.contains([':', '\\']))
+}
+
+/// The directories of the charts in the repository that a kustomization inflates.
+pub(super) fn local_charts(files: &Files, file: &str, kustomization: &Value) -> Vec<String> {
+    let globals = Globals { chart_home: kustomization["helmGlobals"]["chartHome"].as_str().map(str::to_owned) };
+    let charts = items(&kustomization["helmCharts"]).iter().filter_map(|entry| {
+        // An entry that kapr refuses still reads its chart.
+        let [name, repo, version] =
+            ["name", "repo", "version"].map(|field| entry[field].as_str().unwrap_or_default().to_owned());
+        match (Entry { name, repo, version, ..Entry::default() }).chart(files, file, &globals) {
+            Ok(ChartSource::Local(directory)) => Some(directory),
+            _ => None,
+        }
+    });
+    charts.collect()
+}
+
+/// An older kustomize does not know the annotation, and so keeps it.
+pub(super) fn remove_annotation(object: &mut Value) {
+    let Some(annotations) = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) else { return };
+    if annotations.remove(GENERATED).is_some()
+        && annotations.is_empty()
+        && let Some(metadata) = object["metadata"].as_object_mut()
+    {
+        metadata.remove("annotations");
+    }
+}
+
+impl Renderer {
+    /// The edits that replace the `helmCharts` of these kustomizations by their output. The error stands for the render.
+    pub(super) fn inflate<'f>(
+        &self,
+        snapshot: Snapshot<'_>,
+        kustomizations: impl IntoIterator<Item = &'f String>,
+    ) -> Result<Edits, Output> {
+        let mut edits = Edits::new();
+        for file in kustomizations {
+            if !snapshot.masked_text(file).contains("helmCharts") {
+                continue;
+            }
+            let Some(Value::Object(mut fields)) = snapshot.documents(file).into_iter().find(Value::is_object) else {
+                continue;
+            };
+            let entries = fields.remove("helmCharts").unwrap_or_default();
+            let globals = Option::<Globals>::deserialize(fields.remove("helmGlobals").unwrap_or_default());
+            let globals = globals
+                .map_err(|_| refusal(file, "has another field than chartHome in helmGlobals"))?
+                .unwrap_or_default();
+
+            let namespace = fields.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned();
+            let mut resources = fields.get("resources").map(items).unwrap_or_default().to_vec();
+            for (index, entry) in items(&entries).iter().enumerate() {
+                let entry = Entry::deserialize(entry).map_err(|_| refusal(file, unknown_field(entry)))?;
+                let name = format!(".kapr-chart-{index}.yaml");
+                edits.insert(
+                    child(folder(file), &name),
+                    self.inflate_entry(snapshot, file, &entry, &globals, &namespace)?,
+                );
+                resources.push(name.into());
+            }
+
+            fields.insert("resources".to_owned(), resources.into());
+            edits.insert(snapshot.files.resolve(file).to_owned(), Value::Object(fields).to_string());
+        }
+        Ok(edits)
+    }
+
+    /// The objects of a chart, as a manifest.
+    fn inflate_entry(
+        &self,
+        snapshot: Snapshot<'_>,
+        file: &str,
+        entry: &Entry,
+        globals: &Globals,
+        namespace: &str,
+    ) -> Result<String, Output> {
+        let chart = entry
+            .chart(snapshot.files, file, globals)
+            .map_err(|reason| refusal(file, format!("has a chart that {reason}")))?;
+        let tracked = |path: &String| {
+            let tracked =
+                in_repository(file, path).map(|path| snapshot.files.canonical(&path)).filter(|path| snapshot.has(path));
+            tracked.ok_or_else(|| refusal(file, "has a values file that git does not track"))
+        };
+
+        // The inline values lie between the files, so they become one too.
+        let inline = child(folder(file), ".kapr-inline.yaml");
+        let mut edits = snapshot.edits.clone();
+        edits.insert(inline.clone(), entry.values_inline.clone().unwrap_or_else(|| json!({})).to_string());
+        let snapshot = Snapshot { edits: &edits, ..snapshot };
+
+        let layers = entry
+            .values_file
+            .iter()
+            .map(tracked)
+            .chain([Ok(inline)])
+            .chain(entry.additional_values_files.iter().map(tracked));
+        let helm = HelmBuild {
+            chart,
+            // Without one, kustomize lets Helm generate a name, and `helm template` then takes this.
+            release_name: entry.release_name.clone().unwrap_or_else(|| "release-name".to_owned()),
+            namespace: entry.namespace.clone().unwrap_or_else(|| namespace.to_owned()),
+            files: layers.collect::<Result<_, _>>()?,
+            capabilities: Capabilities {
+                kube_version: entry.kube_version.clone(),
+                api_versions: entry.api_versions.iter().cloned().collect(),
+            },
+            ..HelmBuild::default()
+        };
+
+        let key = (self.key(snapshot, &Build::Helm(helm.clone()), None), entry.flags());
+        self.inflated.get_or_compute(key, || self.template_as_manifest(snapshot, &helm, &entry.flags()))
+    }
+
+    fn template_as_manifest(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, flags: &[&str]) -> Result<String, Output> {
+        let unpacked = self.chart(snapshot, &helm.chart, None)?;
+        if let Some(reason) = &unpacked.incomplete_reason {
+            return Err(Output::unavailable(reason.clone()));
+        }
+        let text = self.run_template_with(snapshot, helm, None, &unpacked, self.validation(helm, &unpacked), flags);
+
+        let mut all = objects(json_documents(&text.map_err(|error| Output::failed(&error))?));
+        for object in &mut all {
+            object["metadata"]["annotations"][GENERATED] = json!("true");
+        }
+        Ok(all.iter().map(|object| format!("---\n{object}\n")).collect::<Vec<_>>().concat())
+    }
+}
+
+/// Names no value, because it may be secret.
+fn unknown_field(entry: &Value) -> String {
+    let mut fields = entry.as_object().into_iter().flatten();
+    let name =
+        fields.find(|(name, value)| Entry::deserialize(json!({*name: value})).is_err()).map_or("", |(name, _)| name);
+    format!("has a chart whose field {name:?} kapr does not support")
+}
+
+fn refusal(file: &str, reason: impl std::fmt::Display) -> Output {
+    Output::unavailable(format!("{file} {reason}"))
+}
