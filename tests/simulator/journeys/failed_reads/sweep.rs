@@ -126,7 +126,7 @@ impl Cell<'_> {
         let is_same = cell.code == control.code && cell.pods == control.pods && cell.answer() == control.answer();
         let has_failed = cell.code != control.code && cell.code.is_some_and(|code| ![0, 8, 10].contains(&code));
         let shows_error = cell.output.screen.contains(MARK);
-        let is_partial_or_waiting = cell.code.is_none() || (cell.code == Some(8) && control.code != Some(8));
+        let is_partial_or_waiting = matches!(cell.code, None | Some(8));
         let is_right = is_same
             || has_failed
             || cell.names(read, row.line.contains("-o json"))
