@@ -3,14 +3,17 @@
 //! kapr never passes `--enable-helm`, because a branch could then run Helm plugins, also from a remote base. It renders
 //! each entry itself, and lists the output as a resource in the scratch copy.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::archive::is_safe_path;
-use super::build::{Build, ChartSource, HelmBuild};
+use super::build::{Build, ChartSource, HelmBuild, Manifests};
 use super::capabilities::Capabilities;
 use super::{Output, Renderer, objects};
 use crate::manifest::path::json_documents;
+use crate::manifest::references;
 use crate::repository::files::{Edits, Files, Snapshot, child, folder, join};
 use crate::repository::json::items;
 
@@ -104,6 +107,35 @@ pub(super) fn local_charts(files: &Files, file: &str, kustomization: &Value) -> 
     charts.collect()
 }
 
+/// The namespace of a kustomization, or else those that it inherits from the `others` that include it.
+fn namespaces(
+    snapshot: Snapshot<'_>,
+    manifests: &Manifests,
+    file: &String,
+    mut others: BTreeSet<&String>,
+) -> BTreeSet<String> {
+    let documents = snapshot.documents(file);
+    if let Some(own) = documents.iter().find_map(|document| document["namespace"].as_str()) {
+        return [own.to_owned()].into();
+    }
+
+    others.remove(file);
+    let parents = others.iter().filter(|other| includes(snapshot, other, file));
+    let mut inherited: BTreeSet<_> =
+        parents.flat_map(|parent| namespaces(snapshot, manifests, parent, others.clone())).collect();
+    if manifests.entries.iter().chain(&manifests.components).any(|entry| entry == file) {
+        inherited.insert(manifests.overlay.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned());
+    }
+    inherited
+}
+
+fn includes(snapshot: Snapshot<'_>, parent: &str, kustomization: &str) -> bool {
+    let documents = snapshot.documents(parent);
+    let paths =
+        documents.iter().flat_map(references::of_kustomization).filter_map(|one| join(folder(parent), &one.target));
+    paths.filter_map(|path| snapshot.files.kustomization(&path)).any(|base| base == kustomization)
+}
+
 /// An older kustomize does not know the annotation, and so keeps it.
 pub(super) fn remove_annotation(object: &mut Value) {
     let Some(annotations) = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) else { return };
@@ -117,10 +149,11 @@ pub(super) fn remove_annotation(object: &mut Value) {
 
 impl Renderer {
     /// The edits that replace the `helmCharts` of these kustomizations by their output. The error stands for the render.
-    pub(super) fn inflate<'f>(
+    pub(super) fn inflate(
         &self,
         snapshot: Snapshot<'_>,
-        kustomizations: impl IntoIterator<Item = &'f String>,
+        manifests: &Manifests,
+        kustomizations: &BTreeSet<String>,
     ) -> Result<Edits, Output> {
         let mut edits = Edits::new();
         for file in kustomizations {
@@ -136,7 +169,12 @@ impl Renderer {
                 .map_err(|_| refusal(file, "has another field than chartHome in helmGlobals"))?
                 .unwrap_or_default();
 
-            let namespace = fields.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned();
+            let mut namespaces = namespaces(snapshot, manifests, file, kustomizations.iter().collect());
+            let namespace = namespaces.pop_first().unwrap_or_else(|| "default".to_owned());
+            if !namespaces.is_empty() {
+                return Err(refusal(file, "has charts that one build deploys to several namespaces"));
+            }
+
             let mut resources = fields.get("resources").map(items).unwrap_or_default().to_vec();
             for (index, entry) in items(&entries).iter().enumerate() {
                 let entry = Entry::deserialize(entry).map_err(|_| refusal(file, unknown_field(entry)))?;

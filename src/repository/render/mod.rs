@@ -259,7 +259,7 @@ impl Renderer {
         manifests: &Manifests,
         mut files: Vec<String>,
     ) -> Result<Vec<Value>, Output> {
-        let inflated = self.inflate(snapshot, &self.inputs(snapshot.files, build).kustomizations)?;
+        let inflated = self.inflate(snapshot, manifests, &self.inputs(snapshot.files, build).kustomizations)?;
         files.extend(inflated.keys().cloned());
         let edits =
             if inflated.is_empty() { None } else { Some(snapshot.edits.clone().into_iter().chain(inflated).collect()) };

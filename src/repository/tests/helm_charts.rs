@@ -81,7 +81,7 @@ fn rendered(tree: &WorkTree) -> Arc<render::Output> {
 #[case::in_a_base("resources: [../base]\nlabels: [{pairs: {team: a}}]\n")]
 #[case::in_a_base_with_a_namespace("resources: [../base]\nnamespace: shop\n")]
 #[ignore = "needs kubectl and helm"]
-fn the_render_equals_that_of_kubectl_1_35_or_newer(#[case] kustomization: &str) {
+fn the_render_equals_that_of_kubectl_1_35(#[case] kustomization: &str) {
     let tree = overlay(kustomization);
     let output = rendered(&tree);
     assert_eq!(output.incomplete_reason, None);
