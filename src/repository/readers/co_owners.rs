@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
@@ -63,7 +64,7 @@ pub(super) fn is_co_owner(scope @ Scope { subject, snapshot, source }: Scope<'_>
 
     let Ok(resolved) = other.pipeline.resolve(subject.catalog, snapshot) else { return false };
     let Some(theirs) = resolved.parents.last().map(|stage| &stage.owner) else { return false };
-    if cluster(theirs) != cluster(ours.owner) {
+    if cluster(theirs).is_none() || cluster(theirs) != cluster(ours.owner) {
         return false;
     }
 
@@ -84,10 +85,16 @@ pub(super) fn further_objects(scope: Scope<'_>, snapshot: Snapshot<'_>, objects:
     objects.iter().filter(|object| !own.contains(&identity(object, &Value::Null))).cloned().collect()
 }
 
-/// Equal for two owners that deploy to one cluster, if the same controller runs both.
-fn cluster(owner: &Value) -> [&Value; 3] {
+/// Equal for two owners that deploy to one cluster, if the same controller runs both. `None` if it is not known.
+fn cluster(owner: &Value) -> Option<&Value> {
     let spec = &owner["spec"];
-    [&spec["destination"]["server"], &spec["destination"]["name"], &spec["kubeConfig"]]
+    if OwnerKind::of(owner) != Some(OwnerKind::Application) {
+        return Some(&spec["kubeConfig"]);
+    }
+
+    let cluster = ["server", "name"].iter().map(|field| &spec["destination"][field]).find(|value| value.is_string())?;
+    let is_expanded = !string(cluster).contains("{{") && !string(cluster).contains(OTHER_CLUSTER);
+    is_expanded.then_some(cluster)
 }
 
 fn identity<'a>(object: &'a Value, owner: &'a Value) -> [&'a str; 3] {

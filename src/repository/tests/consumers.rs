@@ -235,7 +235,7 @@ fn the_values_files_of_a_helm_command_are_rendered(#[case] script: &str) {
 
 #[cfg(unix)]
 #[rstest]
-#[case::this_environment("grep -q 250m repo/base/web.yaml && exit 1", true)]
+#[case::this_environment("[ -f repo/prod/web-resources.yaml ] && exit 1", true)]
 #[case::other_environment("[ -d repo/dev ] && exit 1", false)]
 fn only_a_failed_render_of_its_own_source_stops_a_workload(#[case] failure: &str, #[case] is_stopped: bool) {
     let overlay = |namespace| format!("resources: [../base]\nnamespace: {namespace}\n");
@@ -245,7 +245,6 @@ fn only_a_failed_render_of_its_own_source_stops_a_workload(#[case] failure: &str
     let owner = application("web", "{path: prod}");
     let files = [
         ("prod/kustomization.yaml", &*overlay("shop")),
-        // With values of its own, so that the base is tried first.
         ("dev/kustomization.yaml", &*(overlay("dev") + "patches: [{path: own.yaml}]\n")),
         ("dev/own.yaml", WEB),
         ("argo.yaml", &owner),

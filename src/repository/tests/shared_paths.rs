@@ -98,5 +98,8 @@ fn another_environment_of_the_second_owner_still_counts() {
 fn a_helm_release_that_is_applied_twice_is_edited_for_both() {
     let release = helm_release("  values: {resources: {requests: {cpu: 100m}}}\n");
     let mut tree = applied_twice("").with(&[("base/web.yaml", &release)]).flux("helm", "web");
+    tree.live.owners = json_documents(&release);
+    tree.live.owners[0]["metadata"]["labels"]["kustomize.toolkit.fluxcd.io/name"] = json!("apps");
+    tree.live.owners.extend(json_documents(&flux_kustomization("apps", "base")));
     tree.edit(&["base/web.yaml"]);
 }
