@@ -2,6 +2,7 @@
 
 mod git_map;
 mod messages;
+mod repository;
 mod upper_layers;
 
 use std::fs;
@@ -292,51 +293,6 @@ fn restricted_identifiers_stay_in_their_layers() {
                 for word in banned.iter().filter(|word| has_word(code, word)) {
                     violations.push(source.violation(line, format!("`{word}` in {layer}: {reason}")));
                 }
-            }
-        }
-    }
-    assert_no_violations(&violations);
-}
-
-#[test]
-fn an_edit_receives_its_source_and_its_readers() {
-    let identifies = Regex::new(r"\b(Sought|(identify|follow|select_among|with_source)\()").unwrap();
-    let lists_environments = Regex::new(r"\.(environments|foreign_parents)\(|catalog\.readers\(").unwrap();
-
-    let mut violations = Vec::new();
-    for source in sources().iter().filter(|source| source.layer() == Some("repository")) {
-        let is_edit = source.path.starts_with("src/repository/edit");
-        // The first two find the candidate sources, and the third only follows a script's path to the edited file.
-        let may_list = ["discovery", "identify", "consumers", "readers", "tests"]
-            .iter()
-            .any(|folder| source.path.starts_with(Path::new("src/repository").join(folder)));
-
-        for (number, line) in source.code() {
-            if is_edit && identifies.is_match(line) {
-                violations.push(source.violation(number, "`edit/` receives a `Source`, and never identifies one"));
-            }
-            if !may_list && lists_environments.is_match(line) {
-                violations.push(source.violation(number, "use `Readers::of`"));
-            }
-        }
-    }
-    assert_no_violations(&violations);
-}
-
-#[test]
-fn only_the_identification_of_a_source_uses_its_guesses() {
-    let untyped_doubt = Regex::new(r"(doubt\w*(\(.*\))?|pub unverified)(:| ->) Option<String>").unwrap();
-
-    let mut violations = Vec::new();
-    for source in sources().iter().filter(|source| matches!(source.layer(), Some("repository" | "workflows"))) {
-        let may_guess = source.path.starts_with("src/repository/identify");
-
-        for (number, line) in source.code() {
-            if line.contains("pub(crate) mod guess") || !may_guess && line.contains("identify::guess") {
-                violations.push(source.violation(number, "only `repository::identify` may use the guesses"));
-            }
-            if untyped_doubt.is_match(line) {
-                violations.push(source.violation(number, "add a variant to `Doubt`"));
             }
         }
     }
