@@ -11,6 +11,7 @@ mod scenario;
 mod steps;
 #[cfg(unix)]
 mod team;
+mod together;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,6 +1,6 @@
 //! Renders each environment from the work tree as its deployer would, without any of kapr's code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
@@ -54,14 +54,17 @@ impl Render {
             let kind = text(&object["kind"]);
             let name = text(&object["metadata"]["name"]);
             if kind == "Deployment" {
-                self.workloads.insert(name.to_owned(), object);
+                let first = self.workloads.entry(name.to_owned()).or_insert_with(|| object.clone());
+                assert_eq!(first["spec"], object["spec"], "two owners disagree about {name}");
                 continue;
             }
             // Flux's root deploys itself.
-            if self.owners.insert(format!("{kind}/{name}"), object.clone()).is_some() {
+            if let Some(first) = self.owners.get(&format!("{kind}/{name}")) {
+                assert_eq!(first["spec"], object["spec"], "two owners disagree about {name}");
                 continue;
             }
 
+            self.owners.insert(format!("{kind}/{name}"), object.clone());
             let spec = &object["spec"];
             let children = match kind {
                 "Application" => sync_application(root, &object),
@@ -135,7 +138,8 @@ fn build(path: &Path) -> Vec<Value> {
     } else if path.join("kustomization.yaml").exists() {
         parse(&run(Command::new("kubectl").arg("kustomize").arg(path)))
     } else {
-        path.read_dir().unwrap().flat_map(|entry| build(&entry.unwrap().path())).collect()
+        let entries = path.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>();
+        entries.iter().flat_map(|entry| build(entry)).collect()
     }
 }
 

@@ -207,6 +207,12 @@ impl Scenario {
             files
                 .insert(format!("{cluster}/tenants.yaml"), yaml(&parent("tenants", &format!("tenants/{environment}"))));
         }
+        if self.has(Feature::SecondOwner) {
+            files.insert(
+                format!("{cluster}/team.yaml"),
+                yaml(&flux_kustomization("team", &self.directory(environment))),
+            );
+        }
         if self.deployer != Deployer::FluxBootstrap {
             files.insert(self.owner_file(environment), yaml(&self.owner(environment)));
         }

@@ -87,6 +87,8 @@ pub enum Feature {
     UndeployedCommit,
     /// An Argo CD plugin renders the path, and supplies the values files.
     Plugin,
+    /// In each cluster, a second Flux Kustomization applies the same path.
+    SecondOwner,
 }
 
 #[derive(Clone, Debug)]
@@ -137,11 +139,19 @@ impl Scenario {
         features.extend([Feature::ChangedVariable, Feature::UndeployedCommit]);
         features.extend((deployer == Deployer::Argo).then_some(Feature::Plugin));
 
+        features.extend((deployer == Deployer::Flux).then_some(Feature::SecondOwner));
+
         // An odd round has exactly the features that the round before it lacked.
         let mut coins = scattered("features", seed - round % 2 * LAYOUTS.len());
         features.retain(|_| coins.pick(&[0, 1]) == round % 2);
 
-        if features.contains(&Feature::Plugin) {
+        // No owner can then take a patch alone, so the environment needs a layer that no other one reads.
+        if layers == Layers::Shared
+            || layers == Layers::OnProduction && (live == "production" || environments.len() > 2)
+        {
+            features.retain(|feature| *feature != Feature::SecondOwner);
+        }
+        if features.contains(&Feature::Plugin) || features.contains(&Feature::SecondOwner) {
             features.retain(|feature| *feature != Feature::PatchedOwner);
         }
 
@@ -180,6 +190,13 @@ impl Scenario {
             features,
             is_ahead_of_cluster: false,
         }
+    }
+
+    /// The same repository beside the cluster of another environment, which is as git has it.
+    pub fn at_lookalike(&self) -> Self {
+        let mut features = self.features.clone();
+        features.retain(|feature| ![Feature::RequestDrift, Feature::ReplicaDrift, Feature::TagDrift].contains(feature));
+        Self { live: self.lookalike, lookalike: self.live, proposed_cpu: "777m", features, ..self.clone() }
     }
 
     /// Whether kapr can edit a readable owner, so that the first command must succeed.
