@@ -11,49 +11,77 @@ use crate::core::status::overview::WorkloadOverview;
 use crate::render::followup::{self, Row};
 use crate::render::status::list;
 use crate::render::status::overview::{Ending, Overview};
-use crate::render::term::text::plural;
+use crate::render::status::table::WorkloadTable;
 
 /// The verdicts of more workloads are only counted, unless they need attention.
 const MAX_QUIET_VERDICTS: usize = 3;
 
-/// Further ones are only counted if the list does not fit the screen.
-const MAX_UNFINISHED_RUNS: usize = 5;
-/// After more lines than this, the first rows have left a screen of 24.
-const MAX_LINES_ABOVE_TOTAL: usize = 16;
+/// The end of a log that its reader is taken to see.
+const LOG_LINES: usize = 24;
 
 impl Listing {
     pub(super) fn text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
-        let whole = self.whole_text(args, session, wide, columns);
-        // The shell's next prompt needs a row too.
-        let is_too_long = !wide && args.sort_by.is_none() && whole.lines().count() >= stdout_rows();
-        match &self.overview {
-            Some(overview) if is_too_long && overview.in_trouble().next().is_some() => {
-                self.only_trouble(overview, args, session, columns)
-            }
-            _ => whole,
+        let all_namespaces = args.selection.shows_namespaces();
+        if session.output.output == OutputFormat::Name {
+            return self.runs.iter().map(|row| name_line(&row.workload)).collect();
         }
+        let Some(overview) = &self.overview else {
+            return self.around(table_or_notice(session, &self.runs, all_namespaces), None, args, session, columns);
+        };
+        if wide {
+            let runs = (!self.runs.is_empty())
+                .then(|| list::table(&self.runs, all_namespaces, wide, columns, session.clock.now()));
+            let tables =
+                runs.into_iter().fold(WorkloadTable::wide(overview, all_namespaces), |text, runs| joined(text, &runs));
+            return self.around(tables, None, args, session, columns);
+        }
+
+        let mut table = WorkloadTable::new(overview, &self.runs, all_namespaces);
+        let whole = self.around(table.text(columns), None, args, session, columns);
+        // The shell's next prompt needs a row too.
+        let room = stdout_rows().saturating_sub(1);
+        if whole.lines().count() <= room || args.sort_by.is_some() {
+            return whole;
+        }
+
+        let frame = self.around("\n".to_owned(), Some(String::new()), args, session, columns).lines().count() - 1;
+        let hidden = table.shorten(room.saturating_sub(frame), columns);
+        self.around(table.text(columns), hidden, args, session, columns)
     }
 
-    fn only_trouble(&self, overview: &Overview, args: &StatusArgs, session: &Session, columns: usize) -> String {
-        let mut hidden = plural(overview.rows.len() - overview.in_trouble().count(), "other workload");
-        let unfinished =
-            self.runs.iter().filter(|row| row.is_unfinished()).take(MAX_UNFINISHED_RUNS).collect::<Vec<_>>();
-        let other_runs = self.runs.iter().filter(|row| row.needs_action()).count().saturating_sub(unfinished.len());
-        if other_runs > 0 {
-            hidden = format!("{hidden}, and {} to act on", plural(other_runs, "run"));
+    /// Adds what follows the tables. `hidden` counts the rows that they leave out.
+    fn around(
+        &self,
+        tables: String,
+        hidden: Option<String>,
+        args: &StatusArgs,
+        session: &Session,
+        columns: usize,
+    ) -> String {
+        let mut counts = Vec::from_iter(hidden);
+        let text = self.add_verdicts(tables, args, session, &mut counts, columns);
+        let text = self.add_unfinished(text, args, session, columns);
+
+        let Some(overview) = &self.overview else { return text };
+        if text.is_empty() && overview.other_pods == 0 {
+            let namespace = &session.connection.namespace;
+            let scope =
+                if args.selection.shows_namespaces() { String::new() } else { format!(" in namespace {namespace:?}") };
+            write_stderr(&format!("no workloads found{scope}\n"));
+            return text;
         }
 
-        let all_namespaces = args.selection.shows_namespaces();
-        let mut problems = overview.problems(all_namespaces, columns);
-        if !unfinished.is_empty() {
-            let runs = list::table(unfinished.iter().copied(), all_namespaces, false, columns, session.clock.now());
-            problems = joined(problems, &runs);
-        }
-        let ending = self.ending(overview, args, vec![hidden]);
-        joined(
-            self.add_unfinished(problems, args, session, columns),
-            &overview.summary(&ending, &session.connection_flags, columns),
-        )
+        let flags = args.prometheus.repeated().filter(|_| args.verify).map(|flags| format!(" --verify{flags}"));
+        let mut ending = Ending {
+            counts,
+            repeats_trouble: false,
+            all_namespaces: args.selection.shows_namespaces(),
+            next: self.most_urgent(overview),
+            next_flags: flags.unwrap_or_default(),
+        };
+        let summary = overview.summary(&ending, &session.connection_flags, columns);
+        ending.repeats_trouble = text.lines().count() + summary.lines().count() + 1 >= visible_lines();
+        joined(text, &overview.summary(&ending, &session.connection_flags, columns))
     }
 
     /// Holds, detached pods and pending evictions.
@@ -63,59 +91,6 @@ impl Listing {
         }
         let text = detached::add_to_text(text, session, &self.detached, columns);
         evictions::add_to_text(text, session, &self.pending, args.selection.shows_namespaces(), columns)
-    }
-
-    fn ending<'a>(&self, overview: &'a Overview, args: &StatusArgs, counts: Vec<String>) -> Ending<'a> {
-        let flags = args.prometheus.repeated().filter(|_| args.verify).map(|flags| format!(" --verify{flags}"));
-        Ending {
-            counts,
-            repeats_trouble: false,
-            all_namespaces: args.selection.shows_namespaces(),
-            next: self.most_urgent(overview),
-            next_flags: flags.unwrap_or_default(),
-        }
-    }
-
-    fn whole_text(&self, args: &StatusArgs, session: &Session, wide: bool, columns: usize) -> String {
-        let all_namespaces = args.selection.shows_namespaces();
-        if session.output.output == OutputFormat::Name {
-            return self.runs.iter().map(|row| name_line(&row.workload)).collect();
-        }
-
-        let mut counts = Vec::new();
-        let tables = match &self.overview {
-            None => table_or_notice(session, &self.runs, all_namespaces),
-            Some(overview) => {
-                let shown = self.runs.iter().filter(|row| wide || row.needs_action()).collect::<Vec<_>>();
-                let hidden = self.runs.iter().filter(|row| !wide && row.has_run() && !row.needs_action()).count();
-                let verb = if hidden == 1 { "needs" } else { "need" };
-                counts.extend((hidden > 0).then(|| format!("{} {verb} no action", plural(hidden, "run"))));
-
-                let runs = (!shown.is_empty())
-                    .then(|| list::table(shown.iter().copied(), all_namespaces, wide, columns, session.clock.now()));
-                let workloads = overview.table(all_namespaces, wide, columns);
-                runs.into_iter().fold(workloads, |text, runs| joined(text, &runs))
-            }
-        };
-
-        let text = self.add_verdicts(tables, args, session, &mut counts, columns);
-        let text = self.add_unfinished(text, args, session, columns);
-
-        let Some(overview) = &self.overview else { return text };
-        if text.is_empty() && overview.other_pods == 0 {
-            let scope = if all_namespaces {
-                String::new()
-            } else {
-                format!(" in namespace {:?}", session.connection.namespace)
-            };
-            write_stderr(&format!("no workloads found{scope}\n"));
-            return text;
-        }
-        let ending = Ending {
-            repeats_trouble: text.lines().count() > MAX_LINES_ABOVE_TOTAL,
-            ..self.ending(overview, args, counts)
-        };
-        joined(text, &overview.summary(&ending, &session.connection_flags, columns))
     }
 
     fn add_verdicts(
@@ -165,4 +140,8 @@ impl Listing {
 
 fn joined(first: String, second: &str) -> String {
     if first.is_empty() { second.to_owned() } else { first + "\n" + second }
+}
+
+fn visible_lines() -> usize {
+    Some(stdout_rows()).filter(|rows| *rows < usize::MAX).unwrap_or(LOG_LINES)
 }

@@ -405,7 +405,7 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, key_count: usize) -> PodStatus {
 }
 
 /// Why the run stopped. `None` if it has ended, is rolling back, or has a live lease holder.
-fn stop_reason<'a>(run: &'a Run, holder: &LeaseHolder) -> Option<&'a StopReason> {
+pub(crate) fn stop_reason<'a>(run: &'a Run, holder: &LeaseHolder) -> Option<&'a StopReason> {
     run.stopped.as_ref().filter(|_| !holder.is_alive() && !run.is_ended() && !run.is_rolling_back())
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::reports::Reports;
 use super::trouble::{Subject, Trouble};
@@ -32,6 +32,8 @@ pub(crate) struct WorkloadOverview {
     pub symptom: Option<&'static str>,
     /// What the pods have from another client, and a new pod would lack.
     pub resized_by_hand: ContainerResources,
+    /// The last restart of a container, if it was within the last hour.
+    pub restarted_ago: Option<SignedDuration>,
     /// Only for `-o csv`.
     pub containers: BTreeMap<String, ContainerOverview>,
     /// The name of the `CronJob` that owns this Job.
@@ -193,6 +195,7 @@ impl WorkloadOverview {
             troubles: subject.troubles(record, &[]),
             symptom: None,
             resized_by_hand: resized_by_hand(workload, pods, record),
+            restarted_ago: restarted_ago(pods, now),
             containers: BTreeMap::new(),
             cron_job: workload.progress.cron_job.as_ref().map(|owner| owner.reference.name.clone()),
             jobs: Vec::new(),
@@ -252,4 +255,11 @@ fn resized_by_hand(workload: &WorkloadView, pods: &[PodView], record: &Record) -
     }
     let standing = Standing::of(record, Some(workload), pods.iter());
     standing.unvalidated(&standing.pod_only.by_hand)
+}
+
+fn restarted_ago(pods: &[PodView], now: Timestamp) -> Option<SignedDuration> {
+    let containers = pods.iter().filter(|pod| pod.is_live()).flat_map(|pod| pod.containers.values());
+    let restarted = containers.filter(|view| view.restart_count > 0);
+    let last = restarted.filter_map(|view| view.previous_termination.as_ref()?.finished_at).max()?;
+    Some(now.duration_since(last)).filter(|ago| *ago <= SignedDuration::from_hours(1))
 }

@@ -11,7 +11,7 @@ pub(super) const FINDINGS: Section = Section {
                    --exit-code=all` exits with code 10.\n\n\
                    A new pod has five minutes to become ready before `status` reports it, unless it fails or \
                    cannot be scheduled. If you may not list events, a finding may lack its cause.",
-    columns: &["`finding` in JSON", "`FINDING`", "meaning"],
+    columns: &["`finding` in JSON", "`FINDING` in `-o wide`", "meaning"],
     rows: rows!(TroubleKind {
         OomKilled => [
             "`OOMKilled`",

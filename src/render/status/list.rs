@@ -63,7 +63,7 @@ impl StatusRow {
         is_unsettled || has_next_step || self.needs_attention()
     }
 
-    fn next(&self, run: &Run) -> Next {
+    pub(super) fn next(&self, run: &Run) -> Next {
         // No command acts on the record of a deleted workload. The follow-up check prints its own undo.
         if self.final_check == Some(FinalCheck::WorkloadGone) || (run.is_ended() && self.needs_attention()) {
             return Next::default();
@@ -207,20 +207,33 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
     ]
 }
 
-/// The pods that have what they should, of all: the run's values, or after its rollback the old ones.
-fn pods_cell(check: Option<&FinalCheck>, run: &Run) -> String {
-    let is_rolled_back = run.outcome().is_some_and(|outcome| outcome.cause().is_some());
-    let (with_values, pods, doubt) = match check {
-        Some(FinalCheck::Read { pods, with_values, .. }) => (*with_values, *pods, ""),
-        Some(FinalCheck::WorkloadGone) => return "-".to_owned(),
-        // `?` marks counts that come from the record.
+/// The pods that have what they should: the run's values, or after its rollback the old ones.
+pub(super) struct PodCounts {
+    pub done: usize,
+    pub all: usize,
+    is_from_record: bool,
+}
+
+/// `None` if the workload is gone.
+pub(super) fn pod_counts(check: Option<&FinalCheck>, run: &Run) -> Option<PodCounts> {
+    let eligible = run.started.eligible;
+    let counts = match check {
+        Some(FinalCheck::Read { pods, with_values, .. }) => {
+            PodCounts { done: *with_values, all: *pods, is_from_record: false }
+        }
+        Some(FinalCheck::WorkloadGone) => return None,
         Some(FinalCheck::Unknown { .. }) | None => {
-            (changed_count(run).min(run.started.eligible), run.started.eligible, "?")
+            PodCounts { done: changed_count(run).min(eligible), all: eligible, is_from_record: true }
         }
     };
 
-    let count = if is_rolled_back { pods.saturating_sub(with_values) } else { with_values };
-    format!("{count}/{pods}{doubt}")
+    let is_rolled_back = run.outcome().is_some_and(|outcome| outcome.cause().is_some());
+    Some(if is_rolled_back { PodCounts { done: counts.all.saturating_sub(counts.done), ..counts } } else { counts })
+}
+
+fn pods_cell(check: Option<&FinalCheck>, run: &Run) -> String {
+    let Some(PodCounts { done, all, is_from_record }) = pod_counts(check, run) else { return "-".to_owned() };
+    format!("{done}/{all}{}", if is_from_record { "?" } else { "" })
 }
 
 /// One word for what the cluster shows now, if that differs from the record.

@@ -1,4 +1,4 @@
-//! The list of all workloads: its table, the summary that ends the output, and JSON.
+//! The list of all workloads: the summary that ends the output, and JSON.
 
 use serde_json::{Value, json};
 
@@ -6,11 +6,10 @@ use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::pod::stalled_resize::Stall;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::command;
-use crate::core::status::overview::{PodAmounts, ResourceOverview, SortBy, UsageTotal, WorkloadOverview};
+use crate::core::status::overview::{ResourceOverview, SortBy, UsageTotal, WorkloadOverview};
 use crate::core::status::trouble::TroubleKind;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::page::Page;
-use crate::render::term::table::{Column, Spare, Table};
 use crate::render::term::text;
 
 /// The workloads of one or more clusters.
@@ -42,22 +41,6 @@ pub(crate) struct Ending<'a> {
     pub next: Option<&'a WorkloadOverview>,
     pub next_flags: String,
 }
-
-const fn columns(cpu: &'static str, memory: &'static str) -> [Column; 7] {
-    [
-        Column::non_empty("CONTEXT"),
-        Column::non_empty("NAMESPACE"),
-        Column::new("WORKLOAD"),
-        Column::new("READY"),
-        Column::new(cpu),
-        Column::new(memory),
-        Column::new("FINDING"),
-    ]
-}
-
-const WITH_USAGE: &[Column] = &columns("CPU USED/REQUEST", "MEMORY USED/REQUEST/LIMIT");
-const WITHOUT_USAGE: &[Column] = &columns("CPU REQUEST", "MEMORY REQUEST/LIMIT");
-const NARROW: &[Column] = &columns("CPU", "MEMORY");
 
 const MAX_NAMES: usize = 2;
 const MAX_REPEATED: usize = 8;
@@ -97,14 +80,6 @@ pub(super) fn labels(row: &WorkloadOverview) -> Vec<&str> {
     labels
 }
 
-fn amounts_cell(key: ResourceKey, PodAmounts { used, request, limit }: PodAmounts, has_usage: bool) -> String {
-    let used = has_usage.then(|| used.map(|used| display_used(key, used)));
-    let request = Some(request.map(|amount| key.display(amount)));
-    let limit = (!key.is_cpu()).then(|| limit.map(|amount| key.display(amount)));
-    let parts = [used, request, limit].into_iter().flatten().map(|part| part.unwrap_or_else(|| "-".to_owned()));
-    parts.collect::<Vec<_>>().join("/")
-}
-
 impl Overview {
     pub(crate) fn add(&mut self, other: Self) {
         self.rows.extend(other.rows);
@@ -120,54 +95,8 @@ impl Overview {
         self.order = Some(order);
     }
 
-    fn has_usage(&self) -> bool {
-        self.rows.iter().any(|row| row.cpu.total.used.or(row.memory.total.used).is_some())
-    }
-
-    /// If it is too wide, it first gets short headers.
-    pub(crate) fn table(&self, all_namespaces: bool, wide: bool, line_width: usize) -> String {
-        if self.rows.is_empty() {
-            return String::new();
-        }
-
-        let mut page = Page::new(if wide { usize::MAX } else { line_width });
-        let headers = if self.has_usage() { WITH_USAGE } else { WITHOUT_USAGE };
-        let full = self.table_with(headers, all_namespaces, wide);
-        if full.width() <= page.line_width() {
-            page.table(&full);
-            return page.into_text();
-        }
-
-        let mut narrow = self.table_with(NARROW, all_namespaces, wide);
-        narrow.fit(line_width, Spare { columns: &["CPU", "MEMORY"], prose: &["FINDING"] });
-        page.table(&narrow);
-        let used = if self.has_usage() { "used/" } else { "" };
-        if !narrow.has_dropped("CPU") {
-            page.line(&format!("CPU is {used}request, and MEMORY is {used}request/limit"));
-        } else if !narrow.has_dropped("MEMORY") {
-            page.line(&format!("MEMORY is {used}request/limit"));
-        }
-        page.into_text()
-    }
-
-    fn table_with(&self, headers: &'static [Column], all_namespaces: bool, wide: bool) -> Table {
-        let has_usage = self.has_usage();
-        let mut table = Table::new(headers, wide);
-        for row in &self.rows {
-            let mut labels = labels(row);
-            labels.truncate(if wide { usize::MAX } else { 1 });
-            table.row([
-                row.context.as_deref().unwrap_or("-").to_owned(),
-                if all_namespaces { row.workload.namespace.clone() } else { "-".to_owned() },
-                row.workload.to_string(),
-                format!("{}/{}", row.ready, row.replicas),
-                amounts_cell(ResourceKey::RequestsCpu, row.cpu.busiest, has_usage),
-                amounts_cell(ResourceKey::RequestsMemory, row.memory.busiest, has_usage),
-                // An empty cell would show `<none>`.
-                if labels.is_empty() { " ".to_owned() } else { labels.join(", ") },
-            ]);
-        }
-        table
+    pub(crate) fn in_trouble(&self) -> impl Iterator<Item = &WorkloadOverview> {
+        self.rows.iter().filter(|row| row.is_in_trouble())
     }
 
     pub(crate) fn summary(&self, ending: &Ending<'_>, flags: &ConnectionFlags, line_width: usize) -> String {

@@ -59,6 +59,11 @@ pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> Str
         Some(run) => run_fields(view, run, &mut page),
         None => {}
     }
+    let throttled = status.reports.throttled.iter();
+    page.messages(
+        "throttled",
+        throttled.map(|(name, percent)| format!("container {name} in {percent}% of its CPU periods")),
+    );
     result_fields(status, &mut page);
     next_step_fields(view, &mut page);
     page.gap();

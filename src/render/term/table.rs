@@ -109,6 +109,10 @@ impl Table {
         }
     }
 
+    pub(crate) fn drop_columns_like(&mut self, other: &Self) {
+        self.dropped.clone_from(&other.dropped);
+    }
+
     pub(crate) fn has_dropped(&self, header: &str) -> bool {
         self.dropped.contains(&header)
     }
