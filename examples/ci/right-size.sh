@@ -194,13 +194,15 @@ describe() { # [NOTE]
     set -- "${1:+$1 }**Risks may be missing:** the values were not compared with the full usage history. The job's log has the reason."
   fi
   [ -s "$scratch/plan" ] || return 1
+  # The total and kapr's warning come first.
   cat >"$scratch/text" <<TEXT
+$(sed -E '/^(###|<details>)/,$d' "$scratch/plan")
+
+**To merge, $(forge_how_to_apply).** A job then runs the canary, and merges what has passed.
+
 ${1:-}
 
-> **To merge, $(forge_how_to_apply).** A job then runs the canary, and merges what has passed.
-> **Do not use the Merge button or auto-merge:** they skip the canary and replace the pods.
-
-$(cat "$scratch/plan")
+$(sed -En '/^(###|<details>)/,$p' "$scratch/plan")
 
 This text describes commit $(git rev-parse HEAD).
 TEXT

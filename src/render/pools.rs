@@ -50,27 +50,33 @@ impl Pools {
         page.gap();
     }
 
-    /// `omission` is a sentence about values that the table does not have.
-    pub(crate) fn section(&self, omission: Option<&str>) -> Section {
+    pub(crate) fn section(&self) -> Section {
         if let Self::Unreadable(reason) = self {
             let mut section = Section::list("Nodes");
             section.add("Not shown", [reason]);
             return section;
         }
+        self.table().with_afterword(self.caveat().unwrap_or_default())
+    }
 
+    pub(crate) fn table(&self) -> Section {
         let mut section = Section::table("Nodes", &["Pool", "Nodes", "CPU", "Memory", "Limited by", "Could go"]);
         for pool in self.known() {
             let [name, nodes, cpu, memory, limit, could_go] = cells(pool);
             let name = if name.is_empty() { code("<none>") } else { code(&name) };
             section.row(&[&name, &nodes, &cpu, &memory, &limit, &could_go]);
         }
-        let sentences = self.promises_nodes().then_some(CAVEAT).into_iter().chain(omission);
-        section.with_afterword(&sentences.collect::<Vec<_>>().join(" "))
+        section
     }
 
-    /// Whether it is known that no pool's requests change.
-    pub(crate) fn are_unchanged(&self) -> bool {
-        matches!(self, Self::Read(pools) if pools.iter().all(|pool| pool.before == pool.after))
+    pub(crate) fn caveat(&self) -> Option<&'static str> {
+        self.promises_nodes().then_some(CAVEAT)
+    }
+
+    /// Whether nodes could go because of the change, or a pool lacks room.
+    pub(crate) fn call_for_attention(&self) -> bool {
+        let mut bounds = self.known().iter().filter_map(|pool| pool.bound.as_ref());
+        bounds.any(|bound| bound.could_go > bound.could_go_today || bound.lacking > 0)
     }
 
     fn promises_nodes(&self) -> bool {

@@ -1,18 +1,36 @@
 //! The commands that the plan in a pull request suggests to its reviewers.
 
+use super::Section;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{Suggestion, from_git};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::report::code_span;
 use crate::render::review::BranchReview;
 
-/// The paragraphs after the values.
-pub(super) fn advice(branches: &[BranchReview], has_changes: bool, flags: &ConnectionFlags) -> String {
+/// What a reviewer does about a wrong value, before the merge and after it.
+pub(super) fn corrections(branches: &[BranchReview], has_changes: bool, flags: &ConnectionFlags) -> Section {
+    let mut section = Section::list("If a value is wrong");
+    if !has_changes {
+        return section;
+    }
+
+    if !branches.is_empty() {
+        let advice = "edit it on this branch. To keep it from being lowered again, also annotate the workload there, as in \
+                      `kapr.dev/min: app=requests.cpu=500m`.";
+        section.add_markdown("Before the canary", advice.to_owned());
+    }
     let rollback = flags.message(Suggestion::kapr("rollback").operand("TYPE/NAME").in_namespace("NAMESPACE"));
-    let undo = format!("\nTo undo them, run {}; after a merge, also `commit` and `adopt`.\n", code_span(&rollback));
-    let undo = if has_changes { undo } else { String::new() };
-    if branches.is_empty() {
-        return undo;
+    section.add_markdown(
+        "After a resize",
+        format!("run {}; after a merge, also `commit` and `adopt`.", code_span(&rollback)),
+    );
+    section
+}
+
+/// The paragraph after the total. Empty unless a merge would change a workload.
+pub(super) fn merge_warning(branches: &[BranchReview], flags: &ConnectionFlags) -> String {
+    if branches.iter().all(|branch| branch.objects.is_empty()) {
+        return String::new();
     }
 
     let objects = branches.iter().flat_map(|branch| &branch.objects);
@@ -26,9 +44,7 @@ pub(super) fn advice(branches: &[BranchReview], has_changes: bool, flags: &Conne
     };
     let adopt = code_span(&flags.message(Suggestion::kapr("adopt")));
     format!(
-        "{undo}\nIf a value is too low, edit it on this branch. To keep it from being lowered again, also annotate the \
-         workload there, as in `kapr.dev/min: app=requests.cpu=500m`. \
-         A merge without {adopt} waits for no canary{restarts}.\n"
+        "\n> **Do not use the Merge button or auto-merge.** A merge without {adopt} waits for no canary{restarts}.\n"
     )
 }
 

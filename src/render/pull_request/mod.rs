@@ -6,6 +6,7 @@
 //! is shown as code. For example, `@all` in a message from the cluster notifies nobody.
 
 mod advice;
+mod layout;
 mod namespaces;
 pub(crate) mod plan;
 
@@ -193,10 +194,24 @@ impl Section {
 }
 
 pub(crate) fn document(headline: String, sections: &[Section]) -> String {
+    with_details(headline, sections, &[])
+}
+
+/// The `details` are folded together, after the `shown` sections.
+fn with_details(headline: String, shown: &[Section], details: &[Section]) -> String {
     let mut out = headline;
-    for (index, section) in sections.iter().enumerate().filter(|(_, section)| section.size() > 0) {
-        let reserved = sections[index + 1..].iter().map(Section::reserved).sum::<usize>();
+    let sections = shown.iter().chain(details).filter(|section| section.size() > 0).collect::<Vec<_>>();
+    let first_detail = shown.iter().filter(|section| section.size() > 0).count();
+    for (index, section) in sections.iter().enumerate() {
+        if index == first_detail {
+            out.push_str("\n<details><summary>Details</summary>\n");
+        }
+        let reserved = sections[index + 1..].iter().map(|later| later.reserved()).sum::<usize>();
         section.write(&mut out, BUDGET.saturating_sub(reserved));
+    }
+
+    if sections.len() > first_detail {
+        out.push_str("\n</details>\n");
     }
     out
 }

@@ -75,16 +75,16 @@ impl Namespaces {
     }
 
     /// The totals and the values, in at most `room` bytes. `details` is the command that describes one namespace.
-    pub(super) fn sections(&self, room: usize, details: &str, afterword: &str) -> [Section; 2] {
+    pub(super) fn sections(&self, room: usize, details: &str) -> [Section; 2] {
         let table = self.table(&["Namespace", "Workloads", "CPU requests", "Memory requests"]);
-        let full = self.values(Namespace::in_full, afterword.to_owned());
+        let full = self.values(Namespace::in_full, String::new());
         if table.reserved() + full.reserved() <= room {
             return [table, full];
         }
 
         let note =
             format!("\nFor all values of a namespace, with their usage and reasons, run {}.\n", code_span(details));
-        let mut brief = self.values(Namespace::in_brief, note + afterword);
+        let mut brief = self.values(Namespace::in_brief, note);
         if table.reserved() + brief.reserved() <= room {
             return [table, brief];
         }
@@ -140,7 +140,7 @@ mod tests {
             }
         }
 
-        let [table, values] = namespaces.sections(BUDGET - risks.reserved(), "DETAILS", "");
+        let [table, values] = namespaces.sections(BUDGET - risks.reserved(), "DETAILS");
         document(String::new(), &[risks, table, values])
     }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::advice::{advice, details_command};
-use super::namespaces::Namespaces;
-use super::{BUDGET, Section, ValueRow, changed_requests, code, document, prose, total};
+use super::advice::{corrections, details_command, merge_warning};
+use super::layout::Sections;
+use super::{ValueRow, changed_requests, code, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
@@ -28,7 +28,7 @@ use crate::render::plan::shown_share;
 use crate::render::plan::{MANUAL_PAUSE, current_values, pod_messages};
 use crate::render::pools::Pools;
 use crate::render::review::{BranchReview, BranchRun, ChangedObject};
-use crate::render::rollout::caveats::Detail;
+use crate::render::rollout::caveats::{Detail, ONE_REPLICA};
 use crate::render::rollout::checks;
 use crate::render::term::text::plural;
 
@@ -54,17 +54,7 @@ struct Text {
     job_change: RequestsChange,
     /// By HPAs. `None` if that is unknown for any workload.
     added_pods: Option<u64>,
-    /// They head the risks, so that no limit leaves them out.
-    refusals: Section,
-    risks: Section,
-    values: Section,
-    namespaces: Namespaces,
-    decisions: Section,
-    outcomes: Section,
-    runs: Section,
-    reasons: Section,
-    checks: Section,
-    notes: Section,
+    sections: Sections,
 }
 
 /// `problems` are why the plan is refused or incomplete. `warnings` are about the plan as a whole.
@@ -83,26 +73,11 @@ pub(crate) fn markdown(
         workloads: 0,
         change: RequestsChange::default(),
         job_change: RequestsChange::default(),
-        refusals: Section::list("Refused"),
-        risks: Section::list("Risks"),
         added_pods: Some(0),
-        values: Section::amounts(),
-        namespaces: Namespaces::default(),
-        decisions: Section::list("Decisions"),
-        outcomes: Section::list("Canary"),
-        runs: Section {
-            is_folded: true,
-            ..Section::table("Runs", &["Workload", "Run", "Values", "Outcome", "Checks"])
-        },
-        reasons: Section::folded("Reasons"),
-        checks: Section {
-            is_folded: true,
-            ..Section::table("Planned checks", &["Workload", "Steps", "Checks", "Duration"])
-        },
-        notes: Section::folded("Notes"),
+        sections: Sections::new(),
     };
-    text.refusals.add("The plan", flags.messages(problems));
-    text.risks.add("The plan", flags.messages(warnings));
+    text.sections.refusals.add("The plan", flags.messages(problems));
+    text.sections.risks.add("The plan", flags.messages(warnings));
     for branch in branches {
         text.add_branch(branch, plans, !problems.is_empty());
     }
@@ -118,8 +93,14 @@ pub(crate) fn markdown(
         text.add_checks(name, plan);
     }
 
-    text.values.afterword = advice(branches, text.workloads > 0, &flags);
-    text.into_document(prices, pools, &flags.message(details_command(branches)))
+    if let Some(pools) = pools.filter(|pools| pools.call_for_attention()) {
+        text.sections.nodes = pools.table();
+        text.sections.notes.add("Nodes", pools.caveat().into_iter().chain([ONLY_RESIZES]));
+    }
+    text.sections.corrections = corrections(branches, text.workloads > 0, &flags);
+
+    let headline = text.total(prices) + &merge_warning(branches, &flags);
+    text.sections.into_document(headline, &flags.message(details_command(branches)))
 }
 
 fn name(object: &str, context: Option<&str>) -> String {
@@ -127,57 +108,20 @@ fn name(object: &str, context: Option<&str>) -> String {
 }
 
 impl Text {
-    fn into_document(self, prices: Option<&Prices>, pools: Option<&Pools>, details: &str) -> String {
-        let Self {
-            workloads,
-            change,
-            job_change,
-            added_pods,
-            refusals,
-            risks,
-            values,
-            namespaces,
-            decisions,
-            outcomes,
-            runs,
-            reasons,
-            checks,
-            notes,
-            ..
-        } = self;
-        let autoscaling = match added_pods {
+    fn total(&self, prices: Option<&Prices>) -> String {
+        let autoscaling = match self.added_pods {
             Some(0) => String::new(),
             Some(pods) => format!("That includes the pods that an HPA will add: about {pods}.\n"),
             None => "An HPA may add pods, so this may free less.\n".to_owned(),
         };
-        let of_jobs = changed_requests(&job_change).join(", ");
+        let of_jobs = changed_requests(&self.job_change).join(", ");
         let jobs = if of_jobs.is_empty() { of_jobs } else { format!(" While each CronJob runs a pod: {of_jobs}.") };
-        let headline = format!("{}{jobs}\n{autoscaling}", total(workloads, &change, prices).trim_end());
-        let nodes = pools
-            .filter(|pools| !pools.are_unchanged())
-            .map_or(Section::list("Nodes"), |pools| pools.section(Some(ONLY_RESIZES)));
-        let later = [&refusals, &risks, &nodes, &outcomes, &decisions, &runs, &reasons, &checks, &notes];
-        if namespaces.are_several() || values.size() + later.map(Section::reserved).iter().sum::<usize>() > BUDGET {
-            // The values come first. The other sections get what those leave, apart from their first lines.
-            let [refusals, risks] = [refusals, risks].map(|section| Section { reserve: 2_000, ..section });
-            let [nodes, outcomes, decisions] =
-                [nodes, outcomes, decisions].map(|section| Section { reserve: 800, ..section });
-            let [runs, checks, notes] = [runs, checks, notes].map(|section| Section { reserve: 0, ..section });
-            let others =
-                [&refusals, &risks, &nodes, &outcomes, &decisions, &runs, &checks, &notes].map(Section::reserved);
-            let room = BUDGET - headline.len() - others.iter().sum::<usize>();
-            let [table, values] = namespaces.sections(room, details, &values.afterword);
-            return document(
-                headline,
-                &[refusals, risks, table, values, nodes, outcomes, decisions, runs, checks, notes],
-            );
-        }
-        document(headline, &[refusals, risks, values, nodes, outcomes, decisions, runs, reasons, checks, notes])
+        format!("{}{jobs}\n{autoscaling}", total(self.workloads, &self.change, prices).trim_end())
     }
 
     fn add_branch(&mut self, branch: &BranchReview, plans: &[PlannedRun<'_>], has_problems: bool) {
         let context = branch.context.as_deref();
-        self.risks.add("The branch", self.flags.messages(&branch.warnings));
+        self.sections.risks.add("The branch", self.flags.messages(&branch.warnings));
         for (object, review) in &branch.objects {
             // Only an object of the selection has values, and it needs no file to tell it apart.
             let label = if review.after.is_empty() { branch.name_of(object) } else { branch.label_of(object) };
@@ -188,14 +132,14 @@ impl Text {
             };
             let plan = plans.iter().find(is_own);
             let usage = plan.map_or(&[][..], |plan| &plan.report.usage_history);
-            self.add_decision(name, review);
+            self.add_decision(name, review, plan);
             self.add_unknowns(name, review, plan);
             let lacks_plan = has_problems && plan.is_none() && matches!(review.decision, Decision::NeedsCanary(_));
             let is_refused = lacks_plan || matches!(review.decision, Decision::Refused(_));
             let counts = review.before != review.after && !is_refused;
             if counts && object.kind == "CronJob" {
                 self.workloads += 1;
-                self.namespaces.get(namespace).workloads += 1;
+                self.sections.namespaces.get(namespace).workloads += 1;
                 self.job_change = self.job_change.plus(review.requests);
             } else if counts {
                 self.add_to_total(namespace, review.requests, plan);
@@ -204,9 +148,9 @@ impl Text {
         }
         for unchecked in &branch.not_checked {
             if unchecked.mentions_resources {
-                self.risks.add(&code(&unchecked.file), ["changes CPU or memory, and is not checked"]);
+                self.sections.risks.add(&code(&unchecked.file), ["changes CPU or memory, and is not checked"]);
             } else {
-                self.notes.add(&code(&unchecked.file), ["not checked"]);
+                self.sections.notes.add(&code(&unchecked.file), ["not checked"]);
             }
         }
         let (passed, others) = branch.runs.iter().partition::<Vec<_>, _>(|run| run.summary.is_validated());
@@ -224,15 +168,19 @@ impl Text {
     fn add_unknowns(&mut self, name: &str, review: &Review, plan: Option<&PlannedRun<'_>>) {
         let cuts = lowered(&review.changes, [&review.before]);
         match plan {
-            None if !cuts.is_empty()
-                && matches!(review.decision, Decision::NeedsCanary(_) | Decision::CannotBeTested(_)) =>
-            {
-                self.risks.add(name, ["the new values were not compared with the usage"]);
+            None if !cuts.is_empty() && matches!(review.decision, Decision::CannotBeTested(_)) => {
+                self.sections
+                    .risks
+                    .add(name, ["no canary can test this decrease, and it was not compared with the usage"]);
+            }
+            None if !cuts.is_empty() && matches!(review.decision, Decision::NeedsCanary(_)) => {
+                self.sections.risks.add(name, ["the new values were not compared with the usage"]);
             }
             Some(PlannedRun { report, .. }) if !report.plan.has_changes() => {
                 if let Some(hpa) = report.hpa_measuring(&cuts) {
                     self.added_pods = None;
-                    self.risks
+                    self.sections
+                        .risks
                         .add(name, [format!("{hpa} measures a lowered request, so it adds pods at a lower load")]);
                 }
             }
@@ -257,29 +205,35 @@ impl Text {
         self.workloads += 1;
         self.change = self.change.plus(requests);
 
-        let namespace = self.namespaces.get(namespace);
+        let namespace = self.sections.namespaces.get(namespace);
         namespace.workloads += 1;
         namespace.change = namespace.change.plus(requests);
     }
 
     /// `short_name` is that of the workload within its namespace.
     fn add_value(&mut self, namespace: &str, short_name: &str, row: &ValueRow<'_>) {
-        self.values.value(row);
-        self.namespaces.get(namespace).add(&ValueRow { workload: short_name, ..*row });
+        self.sections.values.value(row);
+        self.sections.namespaces.get(namespace).add(&ValueRow { workload: short_name, ..*row });
         let container = row.container.map_or_else(String::new, |name| format!("{name} "));
         let reason = (!row.reason.is_empty()).then(|| format!("{container}{}: {}", row.key, row.reason));
-        self.reasons.add(row.workload, reason);
+        self.sections.reasons.add(row.workload, reason);
     }
 
-    fn add_decision(&mut self, name: &str, review: &Review) {
+    fn add_decision(&mut self, name: &str, review: &Review, plan: Option<&PlannedRun<'_>>) {
         match &review.decision {
             Decision::NeedsCanary(Unvalidated::New(_)) | Decision::Validated => {}
-            Decision::Refused(objection) => self.refusals.add(name, [self.flags.message(objection.message())]),
-            Decision::CannotBeTested(_) => self.decisions.add(name, ["no canary can test this change"]),
-            unusual => self.decisions.add(name, [self.flags.message(unusual.message())]),
+            Decision::Refused(objection) => self.sections.refusals.add(name, [self.flags.message(objection.message())]),
+            // A decrease is among the unknowns.
+            Decision::CannotBeTested(_) if plan.is_none() && !lowered(&review.changes, [&review.before]).is_empty() => {
+            }
+            Decision::CannotBeTested(_) => self.sections.risks.add(name, ["no canary can test this change"]),
+            unusual @ Decision::NeedsCanary(_) => {
+                self.sections.risks.add(name, [self.flags.message(unusual.message())])
+            }
+            unusual => self.sections.notes.add(name, [self.flags.message(unusual.message())]),
         }
         self.add_new_pods(name, review);
-        self.risks.add(name, self.flags.messages(review.caveats()));
+        self.sections.risks.add(name, self.flags.messages(review.caveats()));
     }
 
     fn add_new_pods(&mut self, name: &str, review: &Review) {
@@ -289,17 +243,17 @@ impl Text {
         match (new_pods, review.needs_new_pods()) {
             (NewPods::Replaced, false) => {}
             (NewPods::Replaced, true) if fields.is_empty() => {
-                self.risks.add(name, ["the merge restarts its pods, even under `adopt`"]);
+                self.sections.risks.add(name, ["the merge restarts its pods, even under `adopt`"]);
             }
             (NewPods::Replaced, true) => {
-                self.risks.add(name, [format!("the merge restarts its pods, because it changes {fields}")]);
+                self.sections.risks.add(name, [format!("the merge restarts its pods, because it changes {fields}")]);
             }
             _ if !new_pods.has_pods() => {
-                self.decisions.add(name, [format!("the merge reaches no running pod: {effect}")]);
+                self.sections.notes.add(name, [format!("the merge reaches no running pod: {effect}")]);
             }
-            (_, true) if fields.is_empty() => self.risks.add(name, [effect]),
-            (_, true) => self.risks.add(name, [format!("the branch also changes {fields}, and {effect}")]),
-            (_, false) => self.decisions.add(name, [format!("without the canary and `adopt`, {effect}")]),
+            (_, true) if fields.is_empty() => self.sections.risks.add(name, [effect]),
+            (_, true) => self.sections.risks.add(name, [format!("the branch also changes {fields}, and {effect}")]),
+            (_, false) => self.sections.risks.add(name, [format!("without the canary and `adopt`, {effect}")]),
         }
     }
 
@@ -372,27 +326,29 @@ impl Text {
             other => self.flags.message(&other),
         });
         match start {
-            Start::NothingToDo => self.notes.add(name, errors),
+            Start::NothingToDo => self.sections.notes.add(name, errors),
             // The warnings of the whole plan have the reason.
             Start::AwaitsRoom => {}
-            Start::Starts | Start::LeftOut | Start::StopsAll | Start::HeldBack => self.refusals.add(name, errors),
+            Start::Starts | Start::LeftOut | Start::StopsAll | Start::HeldBack => {
+                self.sections.refusals.add(name, errors)
+            }
         }
-        self.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
+        self.sections.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
         if report.usage_history.iter().all(|history| history.span < MIN_HISTORY)
             && !lowered(spec.recommendation.containers(), [&report.workload.template]).is_empty()
         {
-            self.risks.add(
+            self.sections.risks.add(
                 name,
                 ["the new values were not compared with the usage of several days; `--history=14d` does that"],
             );
         }
-        self.risks.add(name, report.too_large_warning(spec));
-        self.risks.add(name, report.shortages());
-        self.risks.add(name, pod_messages(&report.plan));
-        self.risks.add(name, self.flags.messages(report.side_effect_warnings(spec)));
-        self.notes.add(name, report.rollback_warning());
+        self.sections.risks.add(name, report.too_large_warning(spec));
+        self.sections.risks.add(name, report.shortages());
+        self.sections.risks.add(name, pod_messages(&report.plan));
+        self.sections.risks.add(name, self.flags.messages(report.side_effect_warnings(spec)));
+        self.sections.notes.add(name, report.rollback_warning());
         self.add_history_warnings(name, report);
-        self.notes.add(name, &report.input_warnings);
+        self.sections.notes.add(name, &report.input_warnings);
     }
 
     fn add_history_warnings(&mut self, name: &str, report: &PreflightReport) {
@@ -407,7 +363,7 @@ impl Text {
         for (message, names) in containers {
             let holds_for_all = names.len() == report.usage_history.len();
             let subject = if holds_for_all { name.to_owned() } else { format!("{name} ({})", names.join(", ")) };
-            self.risks.add(&subject, [message]);
+            self.sections.risks.add(&subject, [message]);
         }
     }
 
@@ -423,12 +379,16 @@ impl Text {
         let mut names = vec!["readiness"];
         names.extend(policy.analysis.evaluators.iter().map(|evaluator| evaluator.name.as_str()));
         names.extend(policy.verify_startup.map(|_| "startup"));
-        let planned = [names.join(", ")].into_iter().chain(checks::of_plan(report, Detail::Brief(usize::MAX)));
+        let (single, gaps): (Vec<_>, Vec<_>) =
+            checks::of_plan(report, Detail::Brief(usize::MAX)).into_iter().partition(|line| line == ONE_REPLICA);
+        self.sections.risks.add(name, single);
+
+        let planned = [names.join(", ")].into_iter().chain(gaps);
         let mut duration = format!("at least {}", humantime::format_duration(report.plan.min_duration(&policy)));
         if policy.pause == Pause::Manual {
             duration = format!("{duration}; {MANUAL_PAUSE}");
         }
-        self.checks.row(&[
+        self.sections.checks.row(&[
             name,
             &steps.collect::<Vec<_>>().join(", "),
             &prose(&planned.collect::<Vec<_>>().join("; ")),
@@ -460,7 +420,9 @@ impl Text {
         };
         let values = code(&format_values(&summary.started.target));
         let results = prose(&results.join("; "));
-        self.outcomes.add_markdown(
+        let is_reassuring = is_outdated || *is_finished && summary.is_validated() && !summary.started.is_outgrown();
+        let section = if is_reassuring { &mut self.sections.outcomes } else { &mut self.sections.risks };
+        section.add_markdown(
             name,
             if summary.is_validated() && is_outdated {
                 format!("run {} tested other values", summary.started.run)
@@ -472,7 +434,7 @@ impl Text {
             },
         );
         if is_outdated || has_other_runs {
-            self.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);
+            self.sections.runs.row(&[name, &summary.started.run.to_string(), &values, &outcome, &results]);
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::{KEYS, RecommendView, balance, findings, flags, marker, rules, sidecars, totals};
 use crate::core::recommend::WorkloadRecommendation;
 use crate::render::connection_flags::ConnectionFlags;
+use crate::render::pools::Pools;
 use crate::render::pull_request::{Section, ValueRow, code, document, prose, total};
 
 pub(crate) fn markdown(view: &RecommendView, not_read: Option<String>) -> String {
@@ -40,7 +41,7 @@ pub(crate) fn markdown(view: &RecommendView, not_read: Option<String>) -> String
 
     let [namespaces, sums, held] = balance::markdown(view);
     let steps = [targets, sidecars::markdown(view), flags::markdown(view)];
-    let nodes = view.pools.as_ref().map(|pools| pools.section(None));
+    let nodes = view.pools.as_ref().map(Pools::section);
     let sections = [risks, untested, evictable, values].into_iter().chain(nodes).chain([skipped, notes]);
     let sections = sections.chain(steps).chain([namespaces, sums, held]);
     document(headline(view), &sections.collect::<Vec<_>>())
