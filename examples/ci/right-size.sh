@@ -147,10 +147,20 @@ in_group() { # COMMAND [FLAGS]
 
 status_of() { kapr status "${1#*/}" --namespace "${1%%/*}" -o json >"$scratch/status"; } # NAMESPACE/TYPE/NAME
 
+# Copies kapr's output without the steps that this script takes itself. It ends when kapr does.
+without_next_steps() {
+  trap '' INT TERM
+  local line is_step=false
+  while IFS= read -r line; do
+    if [[ $line = 'next  '* ]]; then is_step=true; elif [[ $line != '      '* ]]; then is_step=false; fi
+    $is_step || [[ $line =~ ^\ *(to\ |before\ merge|without\ git).*\ \ kubectl\ kapr\ (adopt|commit|export|rollout)\  ]] || printf '%s\n' "$line"
+  done
+}
+
 # Exit code 8 means that some workloads were skipped, and are listed. If all are, it is 7.
 commit() {
   local code=0
-  kapr commit "$@" "${commit_flags[@]}" --strict --yes || code=$?
+  kapr commit "$@" "${commit_flags[@]}" --strict --yes 2> >(without_next_steps >&2) || code=$?
   if [ "$code" = 8 ]; then has_left_out=true; else return "$code"; fi
 }
 
@@ -457,7 +467,7 @@ take_out() { # [--drop-blocked]
   [ "$code" != 7 ] || set --
   [ "$code" = 0 ] || commit "$scope" --from git "$@" -o json >"$scratch/commits"
   mapfile -t dropped < <(jq -r "$name"'{workload: .toRollBack[]?} | name' "$scratch/commits")
-  [ "${#dropped[@]}" = 0 ] || kapr rollback "${dropped[@]}" --from git --yes || has_incomplete_rollback=true
+  [ "${#dropped[@]}" = 0 ] || kapr rollback "${dropped[@]}" --from git --yes > >(without_next_steps) || has_incomplete_rollback=true
   if [ "$(git rev-parse HEAD)" != "$before" ]; then
     withdraw_text
     push_head "$before"
@@ -553,7 +563,7 @@ apply() {
   choose_method
 
   has_rolled_out=true
-  kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes || status=$?
+  kapr rollout "${from_git[@]}" "$@" --reason "$branch was approved at $approved" --yes > >(without_next_steps) || status=$?
   case $status in 0 | 3 | 4 | 8) ;; 2) exit 7 ;; *) exit "$status" ;; esac
   if view; then stop_if_merged; fi
   take_out --drop-blocked

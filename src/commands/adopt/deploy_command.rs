@@ -12,12 +12,13 @@ use tokio::sync::watch;
 use crate::cli::environment::{self, Stream};
 use crate::cli::ui::signals::{self, exit_with_signal};
 use crate::cli::ui::streams::{inform, warn};
-use crate::core::model::suggestion::{Suggestion, hint};
+use crate::core::model::suggestion::{Suggestion, hint, shell};
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::render::adopt::SharedNotes;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::OutputFlag;
 use crate::render::term::text::sanitize;
@@ -57,6 +58,7 @@ pub(crate) struct MergeFailure<'a> {
     pub is_synced: bool,
     /// The command that holds the workloads without merging.
     pub hold: Suggestion,
+    pub notes: &'a SharedNotes,
 }
 
 impl MergeFailure<'_> {
@@ -163,6 +165,10 @@ impl<'a> DeployCommand<'a> {
             return Ok(true);
         }
 
+        let is_refused_merge = !is_merged && !self.merge.merges.is_empty() && self.shutdown.reason().is_none();
+        if is_refused_merge {
+            self.merge.notes.note_refused_merge();
+        }
         gates.iter().for_each(DeployGate::cancel);
         let mut error = CommandError::from_message(ErrorKind::Unexpected, message);
         // The release of the workloads, and their summary, will have pushed the output off the screen.
@@ -179,6 +185,14 @@ impl<'a> DeployCommand<'a> {
             return Err(
                 error.hint(hint!["the branch has new commits with the same values; repeat this command after: ", pull])
             );
+        }
+        if is_refused_merge {
+            // The line is left out if it may hold a secret.
+            let line = environment::Scope::current().command_line();
+            return Err(error.hint(line.map_or_else(
+                || hint!["once it can be merged, repeat this command"],
+                |line| hint!["once it can be merged, repeat: ", shell(line)],
+            )));
         }
         Err(error
             .hint(hint!["run `", status_of_all(), "` to see what the command applied before it failed"])

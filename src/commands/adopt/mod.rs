@@ -33,7 +33,7 @@ use crate::cli::environment::Scope;
 use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
-use crate::cli::ui::streams::{stderr_columns, warn};
+use crate::cli::ui::streams::{inform, say, stderr_columns, warn};
 use crate::cli::ui::{progress, signals};
 use crate::commands::adopt::deploy_command::MergeFailure;
 use crate::core::model::suggestion::Suggestion;
@@ -216,12 +216,19 @@ async fn execute(
     let Checked { targets, unchanged, restarted, expected, has_skipped, ignore_rules, .. } = checked;
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let is_synced = targets.iter().all(|target| target.adoptable.workload.managed_by.is_some_and(ManagedBy::syncs_git));
-    let merge = MergeFailure { merges, is_synced, hold: in_scope(args, "adopt").with_flags(" --hold") };
-    let deploy = DeployCommand::new(&args.command, flags.clone(), output, merge);
     let notes = SharedNotes::new(Scope::current().said.clone(), targets.len());
+    let merge = MergeFailure { merges, is_synced, hold: in_scope(args, "adopt").with_flags(" --hold"), notes: &notes };
+    let deploy = DeployCommand::new(&args.command, flags.clone(), output, merge);
     let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deployed = deploy.outcome(command_result);
+
+    let is_without_effect = notes.is_merge_without_effect(outcomes.len()) && output == OutputFlag::Text;
+    if is_without_effect {
+        inform(&["the workloads are released, and the values in their templates are unchanged".to_owned()]);
+    } else {
+        say(notes.take_withheld());
+    }
 
     let unchanged = unchanged.into_iter().map(|label| (label, Ok(Outcome::Unchanged)));
     let mut results = labels.into_iter().zip(outcomes).chain(unchanged).collect::<Vec<_>>();
@@ -247,7 +254,7 @@ async fn execute(
         }
     }
 
-    let notes = (output == OutputFlag::Text).then_some(&notes);
+    let notes = (output == OutputFlag::Text && !is_without_effect).then_some(&notes);
     summary::finish(results, deployed, was_command_skipped, notes, flags)
 }
 

@@ -66,7 +66,12 @@ impl AdoptReporter {
     }
 
     fn report(&mut self, diagnostic: Diagnostic) {
-        self.shared.lock().messages.add(diagnostic.about([self.workload.clone()]));
+        let diagnostic = diagnostic.about([self.workload.clone()]);
+        let notes = &mut *self.shared.lock();
+        match &mut notes.refused_merge {
+            Some(merge) => merge.withheld.push(diagnostic),
+            None => notes.messages.add(diagnostic),
+        }
     }
 
     fn write_due(&mut self, now: Timestamp) {
@@ -121,6 +126,9 @@ impl AdoptReporter {
                 self.shared.lock().messages.add(Diagnostic::info(self.flags.hint_line(hint)));
             }
         } else if self.has_reported_hold && is_released && !result.new_pod_values.is_empty() {
+            if let Some(merge) = &mut self.shared.lock().refused_merge {
+                merge.released += 1;
+            }
             self.log(
                 "without a hold, a deploy of these values replaces the pods; if they are pushed, run adopt again now",
             );

@@ -53,6 +53,16 @@ pub(super) struct Notes {
     has_other_restarts: bool,
     /// Set once a branch is merged, to the command that says how to revert it.
     undo_of_merge: Option<String>,
+    /// Set once the command has failed without merging the branch.
+    pub refused_merge: Option<RefusedMerge>,
+}
+
+/// What the workloads say after a refused merge. If all are released as they were, one sentence replaces it.
+#[derive(Default)]
+pub(super) struct RefusedMerge {
+    pub withheld: Vec<Diagnostic>,
+    /// The number of workloads whose templates still lack the values.
+    pub released: usize,
 }
 
 impl Notes {
@@ -87,6 +97,19 @@ impl SharedNotes {
 
     pub(crate) fn note_merge(&self, undo: String) {
         self.lock().undo_of_merge = Some(undo);
+    }
+
+    pub(crate) fn note_refused_merge(&self) {
+        self.lock().refused_merge = Some(RefusedMerge::default());
+    }
+
+    /// Whether a merge was refused, and has left all of the `held` workloads as they were.
+    pub(crate) fn is_merge_without_effect(&self, held: usize) -> bool {
+        self.lock().refused_merge.as_ref().is_some_and(|merge| merge.released == held)
+    }
+
+    pub(crate) fn take_withheld(&self) -> Vec<Diagnostic> {
+        self.lock().refused_merge.take().map(|merge| merge.withheld).unwrap_or_default()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Notes> {
