@@ -304,7 +304,9 @@ impl Inputs {
                 self.add_reference(files, folder(file), &reference);
             }
             self.has_unlisted_objects |= !items(&document["helmCharts"]).is_empty();
-            local_charts(files, file, document).iter().for_each(|chart| self.add_chart(files, chart));
+            for chart in local_charts(files, file, document) {
+                self.add_chart(files, &chart);
+            }
         }
         self.ordered.extend(is_new.then(|| file.to_owned()));
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::archive::is_safe_path;
 use super::build::{Build, ChartSource, HelmBuild, Manifests};
@@ -210,18 +210,21 @@ impl Renderer {
             tracked.ok_or_else(|| refusal(file, "has a values file that git does not track"))
         };
 
+        let mut layers = entry.values_file.iter().map(tracked).collect::<Result<Vec<_>, _>>()?;
+        let mut inline = entry.values_inline.clone().unwrap_or_else(|| json!({}));
+        if has_null(&inline) {
+            let lower = layers.pop().map_or_else(|| json!({}), |file| snapshot.values(&file));
+            inline = merged(lower, &inline);
+        }
+
         // The inline values lie between the files, so they become one too.
-        let inline = child(folder(file), ".kapr-inline.yaml");
+        let inline_file = child(folder(file), ".kapr-inline.yaml");
         let mut edits = snapshot.edits.clone();
-        edits.insert(inline.clone(), entry.values_inline.clone().unwrap_or_else(|| json!({})).to_string());
+        edits.insert(inline_file.clone(), inline.to_string());
         let snapshot = Snapshot { edits: &edits, ..snapshot };
 
-        let layers = entry
-            .values_file
-            .iter()
-            .map(tracked)
-            .chain([Ok(inline)])
-            .chain(entry.additional_values_files.iter().map(tracked));
+        let layers = layers.into_iter().chain([inline_file]).map(Ok);
+        let layers = layers.chain(entry.additional_values_files.iter().map(tracked));
         let helm = HelmBuild {
             chart,
             // Without one, kustomize lets Helm generate a name, and `helm template` then takes this.
@@ -252,6 +255,24 @@ impl Renderer {
         }
         Ok(all.iter().map(|object| format!("---\n{object}\n")).collect::<Vec<_>>().concat())
     }
+}
+
+fn has_null(values: &Value) -> bool {
+    values.as_object().is_some_and(|fields| fields.values().any(|value| value.is_null() || has_null(value)))
+}
+
+/// kustomize merges the inline values itself. A `null` in them removes the key of the values file, and Helm never sees it,
+/// so the chart's default returns.
+fn merged(lower: Value, inline: &Value) -> Value {
+    let Some(fields) = inline.as_object() else { return inline.clone() };
+    let mut result = if let Value::Object(map) = lower { map } else { Map::new() };
+    for (key, value) in fields {
+        let old = result.remove(key).unwrap_or_default();
+        if !value.is_null() {
+            result.insert(key.clone(), merged(old, value));
+        }
+    }
+    result.into()
 }
 
 /// Names no value, because it may be secret.

@@ -68,6 +68,8 @@ fn rendered(tree: &WorkTree) -> Arc<render::Output> {
 #[case::defaults(&with_entry(""))]
 #[case::values_file(&with_entry("valuesFile: values.yaml"))]
 #[case::three_layers(&with_entry("valuesFile: values.yaml, valuesInline: {a: inline, b: inline, list: [{name: z}]}, additionalValuesFiles: [more.yaml]"))]
+#[case::inline_null(&with_entry("valuesFile: values.yaml, valuesInline: {a: null, b: null, home: null}"))]
+#[case::inline_null_without_a_file(&with_entry("valuesInline: {resources: {requests: {cpu: null}}}"))]
 #[case::explicit_mode(&with_entry("valuesInline: {a: inline}, valuesMerge: override"))]
 #[case::own_namespace(&with_entry("namespace: other"))]
 #[case::namespace_in_a_template(&with_entry("valuesInline: {place: monitoring}"))]
