@@ -374,11 +374,9 @@ impl From<PlacementError> for CommandError {
             PlacementError::SplitValues { .. } => "pass --values-file for each -f file of this release's helm upgrade",
             PlacementError::Overridden { .. } => "set the values in that file by hand, or remove the override",
             PlacementError::TargetPath { .. } => {
-                "set the value by hand in the ConfigMap or Secret of that entry, and remove it from spec.values"
+                "set the value by hand in the ConfigMap or Secret of that entry, and keep it out of spec.values"
             }
-            PlacementError::AppliedTwice { .. } => {
-                "let only one of them apply it, or set the same values for both by hand"
-            }
+            PlacementError::AppliedTwice { .. } => "let only one owner apply it, or set the values for both by hand",
             PlacementError::Unrenderable { .. } => {
                 "name the source with --file or --values-file, or set the values by hand"
             }

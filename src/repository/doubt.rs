@@ -97,6 +97,7 @@ pub(crate) enum Doubt {
     EnvironmentNotRendered {
         environment: String,
     },
+    OptionalTargetPath,
     /// Another installed release would change, if the edit reaches it.
     MayReadFile {
         release: String,
@@ -132,6 +133,7 @@ impl Doubt {
             | Self::UnknownConsumers(_)
             | Self::UnusedEnvironmentChanges { .. }
             | Self::MayReadFile { .. }
+            | Self::OptionalTargetPath
             | Self::EnvironmentNotRendered { .. } => true,
             Self::PluginChangesResources { .. }
             | Self::UnreadableValuesSetResources
@@ -217,6 +219,9 @@ impl fmt::Display for Doubt {
                 write!(f, "{environment} may change too, if that environment is in use")
             }
             Self::EnvironmentNotRendered { environment } => write!(f, "{environment} cannot be rendered"),
+            Self::OptionalTargetPath => {
+                f.write_str("an optional targetPath of valuesFrom overrides the value, if its object exists")
+            }
             Self::MayReadFile { release, file } => {
                 write!(f, "{release} changes too, if it takes its resources from {file}; if not, declare its source")
             }
@@ -326,6 +331,7 @@ mod tests {
     #[case(Doubt::UnknownConsumers(Vec::new()), NEVER)]
     #[case(Doubt::UnusedEnvironmentChanges { environment: x() }, NEVER)]
     #[case(Doubt::EnvironmentNotRendered { environment: x() }, NEVER)]
+    #[case(Doubt::OptionalTargetPath, NEVER)]
     #[case(Doubt::MayReadFile { release: x(), file: x() }, NEVER)]
     #[case(Doubt::PluginChangesResources { path: x() }, UNLESS_NAMED)]
     #[case(Doubt::UnreadableValuesSetResources, UNLESS_NAMED)]

@@ -60,7 +60,7 @@ pub enum PlacementError {
         "a targetPath in the valuesFrom of {owner} sets resources, and no edit is sure to reach container {container:?}"
     )]
     TargetPath { container: String, owner: String },
-    #[error("{other} applies {workload} too, and no single edit gives both owners the values")]
+    #[error("{other} applies {workload} too, and no edit gives the values to these two owners alone")]
     AppliedTwice { workload: WorkloadRef, other: String },
     /// `other`: another environment that reads the file.
     #[error("editing {file} would also change {other}")]
@@ -203,13 +203,11 @@ impl PlacementError {
     pub(super) const fn rank(&self) -> u8 {
         match self {
             Self::Generated { .. } => 4,
-            Self::Uneditable(_) => 3,
+            Self::Uneditable(_) | Self::AppliedTwice { .. } => 3,
             Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
-            Self::SideEffect { .. }
-            | Self::ReplacesPods { .. }
-            | Self::InTemplate(_)
-            | Self::SchemaMismatch { .. }
-            | Self::AppliedTwice { .. } => 1,
+            Self::SideEffect { .. } | Self::ReplacesPods { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => {
+                1
+            }
             _ => 0,
         }
     }

@@ -33,13 +33,18 @@ impl<'a> ValuesReference<'a> {
         self.entry["targetPath"].as_str().filter(|path| !path.is_empty()).map(set_flag::path)
     }
 
+    /// Flux skips it if its object or key is missing.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.entry["optional"] == true
+    }
+
     pub(crate) fn refers_to(&self, object: &Value) -> bool {
         let namespaces = json::namespace(self.release).zip(json::namespace(object));
         refers_to(self.entry, object) && namespaces.is_none_or(|(own, other)| own == other)
     }
 
     /// The text of its key, if its `ConfigMap` is among the objects.
-    fn data<'o>(&self, objects: &'o [Value]) -> Option<&'o Value> {
+    pub(crate) fn data<'o>(&self, objects: &'o [Value]) -> Option<&'o Value> {
         self.config_map()?;
         Some(&objects.iter().find(|object| self.refers_to(object))?["data"][self.key()])
     }
@@ -58,11 +63,15 @@ pub(super) fn resolve(helm: &mut HelmBuild, release: &Value, siblings: &[Value])
     // A `targetPath` can override the inline values.
     for reference in ValuesReference::all(release) {
         let Some(path) = reference.target_path() else { continue };
-        if let Some(value) = reference.data(siblings) {
-            json::set(&mut helm.values, &path, value.clone());
-        } else {
-            helm.uses_release_values = true;
-            remove(&mut helm.values, &path);
+        match reference.data(siblings) {
+            Some(Value::Null) => {}
+            Some(value) => json::set(&mut helm.values, &path, value.clone()),
+            None => {
+                helm.uses_release_values = true;
+                if !reference.is_optional() {
+                    remove(&mut helm.values, &path);
+                }
+            }
         }
     }
 }

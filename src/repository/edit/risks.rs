@@ -8,6 +8,7 @@ use super::verify::Verifier;
 use crate::repository::identify::Scope;
 use crate::repository::identify::installed::doubt_about_replaced_values;
 use crate::repository::readers::Relation;
+use crate::repository::readers::config_maps::may_be_overridden;
 use crate::repository::readers::trial::{Affected, TrialEdit};
 
 use crate::core::model::suggestion::Hint;
@@ -15,7 +16,7 @@ use crate::core::model::suggestion::Hint;
 use crate::repository::consumers::{Consumer, Consumers, EditReach, Usage};
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
-use crate::repository::files::Edits;
+use crate::repository::files::{Edits, Snapshot};
 
 use crate::repository::render::build::Build;
 
@@ -96,6 +97,9 @@ impl Risks {
     ) -> Result<(), PlacementError> {
         let merge_base = options.take_out.as_ref().map(|take_out| &take_out.base_files);
         self.doubts = self.doubts.clone().with(doubt_about_replaced_values(scope, edits, file, merge_base));
+        if may_be_overridden(scope, Snapshot { edits, ..scope.snapshot }) {
+            self.doubts.add(Doubt::OptionalTargetPath);
+        }
         self.doubts.check(scope.source.basis, scope.subject.workload, file)
     }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
-use crate::repository::discovery::pipeline::{Pipeline, narrow};
+use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use crate::repository::files::Snapshot;
 use crate::repository::identify::Scope;
 use crate::repository::json::{self, string};
@@ -55,22 +55,26 @@ pub(crate) fn pipelines(scope: Scope<'_>) -> Vec<Pipeline> {
     to_workload.collect()
 }
 
-pub(super) fn is_co_owner(scope @ Scope { subject, snapshot, source }: Scope<'_>, other: &DeclaredOwner) -> bool {
+pub(super) fn is_co_owner(scope @ Scope { subject, snapshot, .. }: Scope<'_>, other: &DeclaredOwner) -> bool {
     let Some(ours) = Applied::of(scope) else { return false };
     let is_ours = other.pipeline.hops.last().is_some_and(|hop| hop.owner.is(ours.owner));
-    if is_ours || !subject.chain().share_root(&source.pipeline, &other.pipeline) {
-        return false;
-    }
-
-    let Ok(resolved) = other.pipeline.resolve(subject.catalog, snapshot) else { return false };
+    let Some(resolved) = (!is_ours).then(|| in_same_cluster(scope, other)).flatten() else { return false };
     let Some(theirs) = resolved.parents.last().map(|stage| &stage.owner) else { return false };
-    if cluster(theirs).is_none() || cluster(theirs) != cluster(ours.owner) {
-        return false;
-    }
 
     let files = subject.catalog.definitions(string(&ours.object["kind"]), json::name(ours.object));
     let output = subject.catalog.renderer.render(snapshot, &narrow(subject.catalog, &resolved.leaf, &files), None);
     output.objects.iter().any(|object| identity(object, theirs) == identity(ours.object, ours.owner))
+}
+
+/// The pipeline of another owner, if that is known to deploy to the workload's cluster.
+pub(super) fn in_same_cluster(scope: Scope<'_>, other: &DeclaredOwner) -> Option<ResolvedPipeline> {
+    let ours = cluster(Applied::of(scope)?.owner)?;
+    if !scope.subject.chain().share_root(&scope.source.pipeline, &other.pipeline) {
+        return None;
+    }
+
+    let resolved = other.pipeline.resolve(scope.subject.catalog, scope.snapshot).ok()?;
+    (cluster(&resolved.parents.last()?.owner)? == ours).then_some(resolved)
 }
 
 /// What a co-owner deploys besides the objects that the workload's own builds have too.
@@ -86,15 +90,16 @@ pub(super) fn further_objects(scope: Scope<'_>, snapshot: Snapshot<'_>, objects:
 }
 
 /// Equal for two owners that deploy to one cluster, if the same controller runs both. `None` if it is not known.
-fn cluster(owner: &Value) -> Option<&Value> {
+fn cluster(owner: &Value) -> Option<Value> {
     let spec = &owner["spec"];
     if OwnerKind::of(owner) != Some(OwnerKind::Application) {
-        return Some(&spec["kubeConfig"]);
+        return Some(spec["kubeConfig"].clone());
     }
 
     let cluster = ["server", "name"].iter().map(|field| &spec["destination"][field]).find(|value| value.is_string())?;
     let is_expanded = !string(cluster).contains("{{") && !string(cluster).contains(OTHER_CLUSTER);
-    is_expanded.then_some(cluster)
+    let is_local = string(cluster).trim_end_matches('/') == "https://kubernetes.default.svc";
+    is_expanded.then(|| if is_local { "in-cluster".into() } else { cluster.clone() })
 }
 
 fn identity<'a>(object: &'a Value, owner: &'a Value) -> [&'a str; 3] {

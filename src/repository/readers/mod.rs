@@ -10,6 +10,7 @@
 //! The list renders no edit. `trial.rs` finds out which of the readers an edit changes. Scripts are in `consumers/`.
 
 pub(crate) mod co_owners;
+pub(crate) mod config_maps;
 mod helmfile;
 pub(crate) mod installed;
 mod owners;

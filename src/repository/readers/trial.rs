@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::co_owners::further_objects;
+use super::config_maps::other_readers;
 use super::helmfile::{may_use_chart, omitted, reads_in_chart, reads_in_manifests};
 use super::{Reader, ReaderKind, Readers, Relation, installed};
 use crate::repository::discovery::catalog::DeclaredOwner;
@@ -73,6 +74,15 @@ impl<'a> TrialEdit<'a> {
                 }
             }
         }
+
+        let file = self.edited.first().copied().unwrap_or_default();
+        affected.extend(other_readers(self.scope, self.after).into_iter().map(|name| Affected {
+            file: file.to_owned(),
+            name,
+            relation: Relation::Other,
+            unrendered_reason: None,
+            workloads: BTreeSet::new(),
+        }));
         affected
     }
 

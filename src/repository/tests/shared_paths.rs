@@ -78,19 +78,21 @@ fn a_second_owner_that_would_keep_its_value_refuses_the_edit() {
     let refusal = applied_twice(&pins).refusal();
     assert_eq!(
         refusal,
-        "Kustomization team applies deployment/web too, and no single edit gives both owners the values"
+        "Kustomization team applies deployment/web too, and no edit gives the values to these two owners alone"
     );
 }
 
 #[test]
 #[ignore = "needs kubectl"]
 fn another_environment_of_the_second_owner_still_counts() {
-    let tree = applied_twice("").with(&[
+    let mut tree = applied_twice("").with(&[
         ("cluster/team.yaml", &flux_kustomization("team", "all")),
         ("all/kustomization.yaml", "resources: [../base, ../test]\n"),
         ("test/kustomization.yaml", "namespace: test\nresources: [../base]\n"),
     ]);
-    assert!(matches!(tree.place(), Err(PlacementError::Shared { .. })), "{:?}", tree.place());
+    assert!(matches!(tree.place(), Err(PlacementError::AppliedTwice { .. })), "{:?}", tree.place());
+    tree.options.allow_shared = true;
+    assert_eq!(tree.edit(&["base/web.yaml"]).shared_with.len(), 1);
 }
 
 #[test]
@@ -102,4 +104,25 @@ fn a_helm_release_that_is_applied_twice_is_edited_for_both() {
     tree.live.owners[0]["metadata"]["labels"]["kustomize.toolkit.fluxcd.io/name"] = json!("apps");
     tree.live.owners.extend(json_documents(&flux_kustomization("apps", "base")));
     tree.edit(&["base/web.yaml"]);
+}
+
+#[rstest]
+#[case::two_names_of_one_cluster("name: in-cluster", true)]
+#[case::another_cluster("name: standby", false)]
+fn applications_are_one_environment_only_in_one_cluster(#[case] cluster: &str, #[case] is_one: bool) {
+    let owner = |name: &str, path: &str, cluster: &str| {
+        format!(
+            "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {{name: {name}}}\n\
+             spec: {{source: {{path: {path}}}, destination: {{{cluster}, namespace: shop}}}}\n"
+        )
+    };
+    let local = "server: 'https://kubernetes.default.svc'";
+    let tree = WorkTree::new(&[
+        ("web/web.yaml", WEB),
+        ("argo/root.yaml", &owner("root", "argo", local)),
+        ("argo/a.yaml", &owner("a", "web", local)),
+        ("argo/b.yaml", &owner("b", "web", cluster)),
+    ]);
+    let result = tree.argo("a").place();
+    assert_eq!(result.is_ok(), is_one, "{result:?}");
 }

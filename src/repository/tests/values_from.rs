@@ -84,3 +84,50 @@ fn an_edit_that_a_target_path_may_override_is_refused(#[case] kind: &str, #[case
     let result = with_target_path(kind, "requests.cpu", inline).place();
     assert!(matches!(result, Err(PlacementError::TargetPath { .. })), "{result:?}");
 }
+
+#[rstest]
+#[case::same_key("amount", "shop", true)]
+#[case::another_key("other", "shop", false)]
+#[case::another_namespace("amount", "test", false)]
+#[ignore = "needs kubectl and helm"]
+fn a_release_of_another_kustomization_shares_the_key(
+    #[case] key: &str,
+    #[case] namespace: &str,
+    #[case] is_shared: bool,
+) {
+    let fields = format!("  valuesFrom: [{{kind: ConfigMap, name: size, valuesKey: {key}, targetPath: cpu}}]\n");
+    let mut tree = with_target_path("ConfigMap", "requests.cpu", "").with(&[
+        ("cluster/root.yaml", &flux_kustomization("root", "cluster")),
+        ("cluster/team.yaml", &flux_kustomization("team", "team")),
+        ("cluster/jobs.yaml", &flux_kustomization("jobs", "jobs")),
+        (
+            "jobs/worker.yaml",
+            &release("worker", &fields).replace("namespace: shop", &format!("namespace: {namespace}")),
+        ),
+    ]);
+    assert_eq!(tree.place().is_err(), is_shared, "{:?}", tree.place());
+
+    tree.options.allow_shared = true;
+    assert_eq!(tree.edit(&["team/size.yaml"]).shared_with.len(), usize::from(is_shared));
+}
+
+#[test]
+#[ignore = "needs kubectl and helm"]
+fn a_key_that_a_container_reads_is_shared() {
+    let variable = "image: log\n        env: [{name: CPU, valueFrom: {configMapKeyRef: {name: size, key: amount}}}]";
+    let tree = with_target_path("ConfigMap", "requests.cpu", "").with(&[
+        ("team/kustomization.yaml", "namespace: shop\nresources: [web.yaml, size.yaml, other.yaml]\n"),
+        ("team/other.yaml", &WEB.replace("web", "other").replace("image: log", variable)),
+    ]);
+    assert_eq!(tree.refusal(), "editing team/size.yaml would also change Deployment other");
+}
+
+#[test]
+#[ignore = "needs kubectl and helm"]
+fn an_optional_target_path_without_its_object_is_only_a_doubt() {
+    let fields = "  valuesFrom: [{kind: ConfigMap, name: gone, targetPath: resources.requests.cpu, optional: true}]\n  \
+        values: {resources: {requests: {cpu: 100m}}}\n";
+    let mut tree =
+        with_target_path("ConfigMap", "requests.cpu", "").with(&[("team/web.yaml", &release("web", fields))]);
+    assert!(tree.edit(&["team/web.yaml"]).unverified().is_some());
+}
