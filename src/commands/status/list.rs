@@ -22,7 +22,6 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Record;
 use crate::core::status::overview::{ContainerOverview, WorkloadOverview};
 use crate::core::status::reports::Reports;
-use crate::core::status::scheduled_check_exit;
 use crate::core::status::trouble::Subject;
 use crate::error::{CommandError, CommandResult};
 use crate::render::followup::symptom;
@@ -81,19 +80,10 @@ pub(super) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     } else if exit.is_ok() || all.overview.is_some() || !all.runs.is_empty() {
         show(first, || all.document(exit.is_ok()), |wide, columns| all.text(args, first, wide, columns))?;
     }
-    let exits = all.runs.iter().map(row_exit).chain([detached::exit(&all.detached)]);
+    let exits = all.runs.iter().map(StatusRow::exit).chain([detached::exit(&all.detached)]);
     let exits = exits.chain(all.has_trouble.then_some(Exit::ChangesPending));
     let exit = exits.filter(|_| args.exit_code.is_some()).fold(exit?, Exit::max);
     Ok(if exit == Exit::Done && all.lacks_jobs { Exit::PartiallyDone } else { exit })
-}
-
-pub(super) fn row_exit(row: &StatusRow) -> Exit {
-    match (&row.record, &row.final_check) {
-        _ if row.needs_attention() => Exit::ChangesPending,
-        (Ok(record), Some(check)) => scheduled_check_exit(record, check),
-        (Ok(_), None) => Exit::Done,
-        (Err(_), _) => Exit::Unexpected,
-    }
 }
 
 impl Listing {

@@ -1,6 +1,6 @@
 //! The list as text. It ends with what needs attention, because a terminal shows the last lines.
 
-use super::list::{Listing, row_exit};
+use super::list::Listing;
 use super::{StatusArgs, detached, evictions, name_line, table_or_notice, with_verdicts};
 use crate::cli::args::global::OutputFormat;
 use crate::cli::session::Session;
@@ -131,7 +131,7 @@ impl Listing {
             });
             owners.max_by_key(|row| row.workload.name.len())
         });
-        of_run(|run| row_exit(run) != Exit::Done)
+        of_run(|run| run.exit() != Exit::Done)
             .or(of_eviction)
             .or_else(|| of_run(list::StatusRow::needs_action))
             .or(Some(first))

@@ -7,7 +7,7 @@ use crate::core::record::run::outcome::{RunOutcome, StopReason};
 
 pub(super) const STAGES: Section = Section {
     heading: "## States",
-    introduction: "The `STATE` column of [`status`](../guides/status.md) shows how far the last run has got. In \
+    introduction: "The `STATE` column of [`status -o wide`](../guides/status.md) shows how far the last run has got. In \
                    JSON, this is the run's `state`. If something is wrong with the run's values now, the column \
                    shows that [problem](#problems-of-the-final-check) or a [follow-up \
                    verdict](#follow-up-verdicts).\n\n\
@@ -40,7 +40,7 @@ pub(super) const STOPS: Section = Section {
 
 pub(super) const OUTCOMES: Section = Section {
     heading: "### Outcomes",
-    introduction: "The `STATE` of `status` and the `OUTCOME` of `history` say how a run has ended. The results of \
+    introduction: "The `STATE` of `status -o wide` and the `OUTCOME` of `history` say how a run has ended. The results of \
                    `rollout` and `adopt` use the same names in lower case. If a run has not passed, `history` \
                    gives the reason.\n\n\
                    A run that raises values can keep them although its pods are not healthy. `history` and reports \

@@ -16,7 +16,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::status::followup::FollowUp;
 use crate::core::status::next_step::{Next, NextStep};
-use crate::core::status::{scheduled_check_exit, state_name, state_since, step_of};
+use crate::core::status::{scheduled_check_exit, state_name, state_since, step_of, stop_reason};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::followup;
 use crate::render::rollout::wording;
@@ -52,6 +52,23 @@ impl StatusRow {
 
     pub(crate) fn is_unfinished(&self) -> bool {
         self.record.as_ref().is_ok_and(|record| record.active().is_some())
+    }
+
+    /// Its part in the result of `--exit-code`.
+    pub(crate) fn exit(&self) -> Exit {
+        match (&self.record, &self.final_check) {
+            _ if self.needs_attention() => Exit::ChangesPending,
+            (Ok(record), Some(check)) => scheduled_check_exit(record, check),
+            (Ok(_), None) => Exit::Done,
+            (Err(_), _) => Exit::Unexpected,
+        }
+    }
+
+    /// Whether a command is working on its run, and has met no problem.
+    pub(super) fn is_progressing(&self) -> bool {
+        let Some(run) = self.record.as_ref().ok().and_then(Record::active) else { return false };
+        let is_undoing = matches!(run.stage, Stage::RollingBack { .. });
+        self.holder.may_be_alive() && !is_undoing && stop_reason(run, &self.holder).is_none()
     }
 
     /// Whether a person has something to do about its run or its cut.

@@ -2,6 +2,7 @@
 
 use super::list::{StatusRow, pod_counts};
 use super::overview::label;
+use crate::core::base::exit::Exit;
 use crate::core::model::resources::ResourceKey;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{Run, Stage};
@@ -13,23 +14,25 @@ use crate::core::status::stop_reason;
 use crate::core::status::trouble::{Trouble, TroubleKind};
 use crate::render::term::text::{age, plural};
 
+const RESIZED_BY_HAND: &str = "resized externally";
+
 /// Empty for a quiet workload. A workload that is not listed has only its run.
 pub(super) fn note(row: Option<&WorkloadOverview>, status: Option<&StatusRow>) -> String {
     let trouble = row.filter(|row| row.is_in_trouble()).map(problem);
-    let run = status.and_then(|status| about_run(status, trouble.is_some()));
+    let run = status.and_then(|status| about_run(status, row));
 
     let parts = trouble.into_iter().chain(run).collect::<Vec<_>>();
     if parts.is_empty() { row.and_then(minor_note).unwrap_or_default() } else { parts.join("; ") }
 }
 
 fn minor_note(row: &WorkloadOverview) -> Option<String> {
-    let by_hand = (!row.resized_by_hand.is_empty()).then_some("resized externally");
+    let by_hand = (!row.resized_by_hand.is_empty()).then_some(RESIZED_BY_HAND);
     let finding = by_hand.or(row.troubles.first().map(|trouble| label(&trouble.kind)));
     finding.map(str::to_owned).or_else(|| Some(format!("restarted {} ago", age(row.restarted_ago?))))
 }
 
-/// `None` if the run needs nothing, or only has the trouble that the row names already.
-fn about_run(status: &StatusRow, names_trouble: bool) -> Option<String> {
+/// `None` if the run needs nothing.
+fn about_run(status: &StatusRow, row: Option<&WorkloadOverview>) -> Option<String> {
     let run = match &status.record {
         Ok(record) => record.run.as_ref().filter(|_| status.needs_action())?,
         Err(reason) => return Some(format!("its record is unreadable: {reason}")),
@@ -41,6 +44,12 @@ fn about_run(status: &StatusRow, names_trouble: bool) -> Option<String> {
         return Some(progress(status, run));
     }
 
+    if matches!(status.final_check, Some(FinalCheck::Unknown { .. })) {
+        return Some("its pods could not be read".to_owned());
+    }
+
+    let names_trouble = row.is_some_and(WorkloadOverview::is_in_trouble);
+    let is_resized_by_hand = row.is_some_and(|row| !row.resized_by_hand.is_empty());
     let alarm = status.final_check.as_ref().and_then(FinalCheck::alarm);
     let text = match alarm.and_then(|problem| about_problem(problem, names_trouble)) {
         Some(problem) => problem,
@@ -48,10 +57,12 @@ fn about_run(status: &StatusRow, names_trouble: bool) -> Option<String> {
         None => match status.next(run).step {
             NextStep::Keep(_) | NextStep::EditOwner(_) => "not in the template",
             NextStep::Deploy(_) => "awaits the next deploy",
-            NextStep::Undo(_) if !names_trouble => "to be undone",
+            NextStep::Undo(_) => "rollback suggested",
+            NextStep::Validate(_) if is_resized_by_hand => RESIZED_BY_HAND,
             NextStep::Validate(_) => "has untested values",
             NextStep::Resize(_) => "pods lack its values",
             NextStep::Finish(_) | NextStep::Watch(_) => "run unfinished",
+            _ if !names_trouble && status.exit() != Exit::Done => "its run needs attention",
             _ => return None,
         },
     };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::list::StatusRow;
 use super::notes::note;
 use super::overview::{Overview, labels};
+use crate::core::base::exit::Exit;
 use crate::core::model::pod::current_usage::display_used;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
@@ -41,11 +42,12 @@ const MAX_NOTE_LINES: usize = 3;
 /// An empty cell would show `<none>`.
 const BLANK: &str = " ";
 
-/// The order of the rows. A short terminal loses the last two kinds.
+/// The order of the rows. A short terminal loses them from the end, but never one in trouble.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
     Trouble,
-    UnfinishedRun,
+    NeedsAttention,
+    Progressing,
     Noted,
     Quiet,
 }
@@ -76,8 +78,10 @@ impl<'a> Row<'a> {
         let note = note(overview, run);
         let urgency = if overview.is_some_and(WorkloadOverview::is_in_trouble) {
             Urgency::Trouble
-        } else if run.is_some_and(StatusRow::is_unfinished) {
-            Urgency::UnfinishedRun
+        } else if run.is_some_and(StatusRow::is_progressing) {
+            Urgency::Progressing
+        } else if run.is_some_and(|run| run.is_unfinished() || run.exit() != Exit::Done) {
+            Urgency::NeedsAttention
         } else if note.is_empty() {
             Urgency::Quiet
         } else {
@@ -127,18 +131,13 @@ impl<'a> WorkloadTable<'a> {
 
     /// Leaves out rows from the end until the table has at most `lines`. Returns what it has left out.
     pub(crate) fn shorten(&mut self, lines: usize, line_width: usize) -> Option<String> {
-        let essential = self.rows.iter().filter(|row| row.urgency < Urgency::Noted).count().max(1);
+        let essential = self.rows.iter().filter(|row| row.urgency == Urgency::Trouble).count().max(1);
         let mut hidden = self.rows.split_off(lines.max(essential).min(self.rows.len()));
         while self.rows.len() > essential && self.text(line_width).lines().count() > lines {
             hidden.extend(self.rows.pop());
         }
 
-        let noted = hidden.iter().filter(|row| row.urgency == Urgency::Noted).count();
-        match (hidden.len(), noted) {
-            (0, _) => None,
-            (all, 0) => Some(text::plural(all, "quiet workload")),
-            (all, noted) => Some(format!("{}, {noted} with a note", text::plural(all, "workload"))),
-        }
+        (!hidden.is_empty()).then(|| count(&hidden))
     }
 
     /// Only long names change the columns: first their headers become short, and then they go.
@@ -222,6 +221,22 @@ impl Row<'_> {
         let room = line_width.saturating_sub(DETAIL_INDENT.len());
         text::wrap(&text::sanitize(&self.note), room, MAX_NOTE_LINES).into_iter().map(String::from).collect()
     }
+}
+
+/// Describes the rows that are left out.
+fn count(hidden: &[Row<'_>]) -> String {
+    let labels =
+        [(Urgency::NeedsAttention, "to look at"), (Urgency::Progressing, "in a run"), (Urgency::Noted, "with a note")];
+    let parts = labels.into_iter().filter_map(|(urgency, label)| {
+        let count = hidden.iter().filter(|row| row.urgency == urgency).count();
+        (count > 0).then(|| format!("{count} {label}"))
+    });
+
+    let parts = parts.collect::<Vec<_>>();
+    if parts.is_empty() {
+        return text::plural(hidden.len(), "quiet workload");
+    }
+    format!("{}, {}", text::plural(hidden.len(), "workload"), parts.join(", "))
 }
 
 /// The workloads that share their name and namespace with one of another kind.

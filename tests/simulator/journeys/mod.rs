@@ -13,6 +13,7 @@ mod claims;
 mod clones;
 mod cluster;
 mod connection;
+mod crowded;
 mod evict;
 mod evict_places;
 mod evidence;
