@@ -34,6 +34,9 @@ const FRAME: usize = 300;
 /// The most workloads that one item names.
 const MAX_SUBJECTS: usize = 20;
 
+/// The most workloads that are named in an item about all of them.
+const MAX_REPEATED_SUBJECTS: usize = 3;
+
 /// In columns, for one name or message.
 const MAX_TEXT: usize = 500;
 
@@ -119,6 +122,13 @@ impl Section {
             item.subjects.insert(subject.to_owned());
         } else {
             self.items.push(Item { message, subjects: [subject.to_owned()].into() });
+        }
+    }
+
+    /// Replaces the names in each item that has `all` of them.
+    fn abbreviate(&mut self, all: &BTreeSet<String>) {
+        for item in self.items.iter_mut().filter(|item| all.len() > MAX_REPEATED_SUBJECTS && item.subjects == *all) {
+            item.subjects = [format!("All {} planned runs", all.len())].into();
         }
     }
 

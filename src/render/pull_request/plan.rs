@@ -1,6 +1,6 @@
 //! A plan, and the decisions and runs of its branch, as the text of a pull request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::advice::{corrections, details_command, merge_warning};
@@ -9,14 +9,15 @@ use super::{ValueRow, changed_requests, code, prose, total};
 use crate::core::analysis::usage::UsageHistory;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::new_pods::NewPods;
-use crate::core::model::resources::{ContainerResources, Slot, format_values};
+use crate::core::model::resources::{ContainerResources, Resources, Slot, format_values};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::spans_namespaces;
 use crate::core::preflight::branch::objection::Unvalidated;
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::startup::NOT_TESTED;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
+use crate::core::record::evidence::{CheckResult, Checks};
 use crate::core::record::run::pause::Pause;
 use crate::core::record::standing::lowered;
 use crate::core::record::stored_text::commits::explanation_in;
@@ -83,6 +84,7 @@ pub(crate) fn markdown(
     }
     let has_namespaces = branches.iter().any(|branch| branch.has_namespaces)
         || spans_namespaces(plans.iter().map(|plan| &plan.spec.recommendation.workload));
+    let mut names = BTreeSet::new();
     for plan in plans {
         let label = plan.spec.recommendation.workload.label(has_namespaces);
         let name = &name(&label, plan.context);
@@ -91,7 +93,10 @@ pub(crate) fn markdown(
         }
         text.add_findings(name, plan);
         text.add_checks(name, plan);
+        names.insert(name.clone());
     }
+    text.sections.risks.abbreviate(&names);
+    text.sections.notes.abbreviate(&names);
 
     if let Some(pools) = pools.filter(|pools| pools.call_for_attention()) {
         text.sections.nodes = pools.table();
@@ -221,14 +226,15 @@ impl Text {
 
     fn add_decision(&mut self, name: &str, review: &Review, plan: Option<&PlannedRun<'_>>) {
         match &review.decision {
-            Decision::NeedsCanary(Unvalidated::New(_)) | Decision::Validated => {}
+            // The caveats name a workload outside the selection.
+            Decision::NeedsCanary(Unvalidated::New(_)) | Decision::Validated | Decision::OutsideSelection => {}
             Decision::Refused(objection) => self.sections.refusals.add(name, [self.flags.message(objection.message())]),
             // A decrease is among the unknowns.
             Decision::CannotBeTested(_) if plan.is_none() && !lowered(&review.changes, [&review.before]).is_empty() => {
             }
             Decision::CannotBeTested(_) => self.sections.risks.add(name, ["no canary can test this change"]),
             unusual @ Decision::NeedsCanary(_) => {
-                self.sections.risks.add(name, [self.flags.message(unusual.message())])
+                self.sections.risks.add(name, [self.flags.message(unusual.message())]);
             }
             unusual => self.sections.notes.add(name, [self.flags.message(unusual.message())]),
         }
@@ -330,7 +336,7 @@ impl Text {
             // The warnings of the whole plan have the reason.
             Start::AwaitsRoom => {}
             Start::Starts | Start::LeftOut | Start::StopsAll | Start::HeldBack => {
-                self.sections.refusals.add(name, errors)
+                self.sections.refusals.add(name, errors);
             }
         }
         self.sections.risks.add(name, report.usage_history.iter().flat_map(UsageHistory::risks));
@@ -408,7 +414,7 @@ impl Text {
             None if summary.is_validated() => "validated".to_owned(),
             None => "**stopped before it was validated**".to_owned(),
         };
-        let results = if summary.is_validated() {
+        let mut results = if summary.is_validated() {
             checks::of_run(
                 Checks::of(summary),
                 &CheckScope::of_summary(summary),
@@ -418,9 +424,15 @@ impl Text {
         } else {
             vec!["-".to_owned()]
         };
+        if summary.is_validated() && !is_outdated {
+            self.sections.risks.add(name, results.extract_if(.., |line| line == ONE_REPLICA));
+            self.sections.risks.add(name, lacks_startup_check(run).then_some(NOT_TESTED));
+        }
+
         let values = code(&format_values(&summary.started.target));
         let results = prose(&results.join("; "));
-        let is_reassuring = is_outdated || *is_finished && summary.is_validated() && !summary.started.is_outgrown();
+        let is_settled = *is_finished && summary.not_restored.is_empty();
+        let is_reassuring = is_settled && (is_outdated || summary.is_validated() && !summary.started.is_outgrown());
         let section = if is_reassuring { &mut self.sections.outcomes } else { &mut self.sections.risks };
         section.add_markdown(
             name,
@@ -456,4 +468,10 @@ fn row<'a>(workload: &'a str, slot: &'a Slot, containers: &ContainerResources, u
             .map(|peak| peak.value),
         reason: "",
     }
+}
+
+fn lacks_startup_check(BranchRun { summary, .. }: &BranchRun) -> bool {
+    let cuts = lowered(&summary.started.target, [&summary.started.template]);
+    let lowers_limit = cuts.values().flat_map(Resources::present).any(|(key, _)| key.is_limit());
+    lowers_limit && Checks::of(summary).startup == CheckResult::NotChecked
 }
