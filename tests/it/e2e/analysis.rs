@@ -133,7 +133,9 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     };
     let Cause::Analysis { evaluator, message, query, seen, .. } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", times));
-    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("% (allowed "), "{message}");
+    // Only a severe measurement fails the run alone, and it names its own cutoff.
+    let cutoff = if times.len() == 1 { "% (severe above " } else { "% (allowed " };
+    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains(cutoff), "{message}");
     let selector = format!("namespace=\"{}\"", ns.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
 
