@@ -96,6 +96,5 @@ impl NodeInformer {
 fn cached_pod(pod: &PartialPod, interner: &StringInterner) -> Option<(Arc<str>, CachedPod)> {
     let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| interner.intern(node));
     let uid = pod.metadata.uid.as_deref()?.into();
-    let no_pdbs = &[];
-    Some((uid, node.zip(node_pod(pod, no_pdbs)).map(|(node, pod)| Arc::new(ScheduledPod { node, pod }))))
+    Some((uid, node.zip(node_pod(pod)).map(|(node, pod)| Arc::new(ScheduledPod { node, pod }))))
 }

@@ -1,6 +1,6 @@
 //! Node capacity and the pods that use it. Anything the user cannot read is omitted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
@@ -43,7 +43,41 @@ pub struct NodeCapacityCache {
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
 /// `None` if the list has failed.
-type PodList = Option<Arc<[PartialPod]>>;
+type PodList = Option<Arc<[ListedPod]>>;
+
+/// What is kept of a pod on a node. A [`PartialPod`] takes many times the memory.
+struct ListedPod {
+    pod: NodePod,
+    identity: Arc<BudgetIdentity>,
+}
+
+/// What decides whether a PDB covers a pod. The pods of one workload mostly share it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BudgetIdentity {
+    namespace: Option<Box<str>>,
+    labels: BTreeMap<String, String>,
+}
+
+impl ListedPod {
+    fn all(pods: Vec<PartialPod>) -> Arc<[Self]> {
+        let mut identities = BTreeSet::<Arc<BudgetIdentity>>::new();
+        let mut listed = Vec::new();
+        for partial in pods {
+            let Some(pod) = node_pod(&partial) else { continue };
+            let Meta { namespace, labels, .. } = partial.metadata;
+            let own = BudgetIdentity { namespace, labels: labels.unwrap_or_default() };
+            let identity = identities.get(&own).cloned().unwrap_or_else(|| Arc::new(own));
+            identities.insert(identity.clone());
+            listed.push(Self { pod, identity });
+        }
+        listed.into()
+    }
+
+    fn under(&self, pdbs: &[PodDisruptionBudget]) -> NodePod {
+        let pdb_indexes = (0..pdbs.len()).filter(|index| covers(&pdbs[*index], &self.identity)).collect();
+        NodePod { pdb_indexes, ..self.pod.clone() }
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct PodListKey {
@@ -126,7 +160,7 @@ impl NodeCapacityCache {
             // Fall back to the namespace if the user cannot list pods cluster-wide.
             None => self.pods_on(client, &name, Some(namespace)).await?,
         };
-        let mut node_pods = pods.iter().filter_map(|pod| node_pod(pod, pdbs)).collect::<Vec<_>>();
+        let mut node_pods = pods.iter().map(|pod| pod.under(pdbs)).collect::<Vec<_>>();
         if detail == NodeDetail::Preemption {
             // An empty `spec.nodeName` selects the pods that are not bound yet.
             let params = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
@@ -136,7 +170,7 @@ impl NodeCapacityCache {
                 .ok()
                 .and_then(|page| page.items)
                 .unwrap_or_default();
-            let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
+            let nominated = nominated.iter().filter_map(node_pod);
             node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
         }
         let allowed = |pdb: &PodDisruptionBudget| pdb.status.as_ref().and_then(|status| status.disruptions_allowed);
@@ -148,7 +182,7 @@ impl NodeCapacityCache {
         let api =
             namespace.map_or_else(|| PodsApi::all_namespaces(client), |namespace| PodsApi::new(client, namespace));
         let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
-        let list = async { Some(api.list(&on_node).await.ok()?.items.unwrap_or_default().into()) };
+        let list = async { Some(ListedPod::all(api.list(&on_node).await.ok()?.items.unwrap_or_default())) };
         let Some(lists) = &self.pod_lists else { return list.await };
 
         let key = PodListKey { node: Arc::clone(node), namespace: namespace.map(str::to_owned) };
@@ -178,10 +212,10 @@ pub(crate) fn node_capacity(node: &Value) -> Option<NodeCapacity> {
 }
 
 /// Whether a PDB covers a pod. As in the scheduler, an empty selector or a pod without labels never matches.
-fn covers(pdb: &PodDisruptionBudget, pod: &Meta) -> bool {
+fn covers(pdb: &PodDisruptionBudget, pod: &BudgetIdentity) -> bool {
     let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let selector = selector.filter(|selector| **selector != LabelSelector::default());
-    let labels = pod.labels.as_ref().filter(|labels| !labels.is_empty());
+    let labels = Some(&pod.labels).filter(|labels| !labels.is_empty());
     pdb.metadata.namespace.as_deref() == pod.namespace.as_deref()
         && selector.zip(labels).is_some_and(|(selector, labels)| workloads::selects(selector, labels))
 }
@@ -191,8 +225,8 @@ fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(false)) && value.as_array().is_none_or(|list| !list.is_empty())
 }
 
-/// Converts a pod, with its requests as the scheduler counts them. `None` if it has terminated.
-pub(crate) fn node_pod(pod: &PartialPod, pdbs: &[PodDisruptionBudget]) -> Option<NodePod> {
+/// Converts a pod, with its requests as the scheduler counts them, and without its PDBs. `None` if it has terminated.
+pub(crate) fn node_pod(pod: &PartialPod) -> Option<NodePod> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref());
     if matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed")) {
         return None;
@@ -225,14 +259,13 @@ pub(crate) fn node_pod(pod: &PartialPod, pdbs: &[PodDisruptionBudget]) -> Option
         Amounts { cpu: pod_level.cpu.or(container_total.cpu), memory: pod_level.memory.or(container_total.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
-    let pdb_indexes = (0..pdbs.len()).filter(|index| covers(&pdbs[*index], meta)).collect();
     Some(NodePod {
         uid: PodUid::new(meta.uid.as_deref()?),
         name: format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?).into(),
         priority: spec.priority.unwrap_or(0),
         requests: pod_requests.combine(overhead, u64::saturating_add),
         started_at: status.and_then(|status| status.start_time),
-        pdb_indexes,
+        pdb_indexes: Vec::new(),
         is_nominated: false,
     })
 }

@@ -130,7 +130,7 @@ fn taint_text(Taint { key, value, .. }: &Taint) -> String {
 fn placed_pod(pod: &PartialPod, interner: &StringInterner) -> Option<PlacedPod> {
     let meta = &pod.metadata;
     let node = pod.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())?;
-    let counted = node_pod(pod, &[]).filter(|_| meta.deletion_timestamp.is_none())?;
+    let counted = node_pod(pod).filter(|_| meta.deletion_timestamp.is_none())?;
 
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     let is_static = meta.annotations.as_ref().is_some_and(|annotations| annotations.is_mirror);

@@ -354,8 +354,7 @@ mod tests {
     #[test]
     fn protobuf_and_json_give_the_same_node_usage() {
         let (page, json): (Page, Page) = (read(PODS, PAGE).unwrap(), serde_json::from_slice(AS_JSON).unwrap());
-        let node_pods =
-            |page: Page| page.items.unwrap().iter().map(|pod| node_pod(pod, &[]).unwrap()).collect::<Vec<_>>();
+        let node_pods = |page: Page| page.items.unwrap().iter().map(|pod| node_pod(pod).unwrap()).collect::<Vec<_>>();
         let decoded = (node_pods(page), node_pods(json));
         assert_eq!(decoded.0, decoded.1);
         assert!(decoded.0.iter().all(|pod| pod.requests.cpu.is_some() && pod.name.starts_with("fix/")));
