@@ -256,7 +256,8 @@ impl Files {
 
     /// Whether a file is in the `templates/` directory of a chart.
     pub(crate) fn is_chart_template(&self, file: &str) -> bool {
-        self.chart_of(file).is_some_and(|chart| file.starts_with(&child(chart, "templates/")))
+        file.contains("templates/")
+            && self.chart_of(file).is_some_and(|chart| file.starts_with(&child(chart, "templates/")))
     }
 
     /// Whether a file is a link in a chart's `ci/` directory: an input of chart-testing, and not of any environment.

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::error::{SharedAmounts, Sharer};
 use crate::repository::json::{self, JsonPath, differences, string};
+use crate::repository::render::Output;
 
 /// A field that differs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,29 +64,27 @@ impl RandomFields {
     pub(super) fn changes<'a>(
         &self,
         source: &str,
-        [old, new]: [&'a [Value]; 2],
+        [before, after]: [&'a Output; 2],
         is_expected: impl Fn(usize, &[Segment]) -> bool,
         rerender: impl FnOnce() -> Vec<Value>,
     ) -> Changes<'a> {
+        let old = &before.objects;
         let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = all().get(source).cloned().unwrap_or_default();
         let is_explained =
             |object, path: &[Segment]| is_expected(object, path) || known.contains(&Field::of(&old[object], path));
 
-        let changes = Changes::between(old, new, is_explained, rerender);
+        let changes = Changes::among(before.may_differ_at(after), [old, &after.objects], is_explained, rerender);
         let found = changes.random.iter().map(|change| Field::of(&old[change.object], &change.path));
         all().entry(source.to_owned()).or_default().extend(found);
         changes
     }
 }
 
-fn changed_fields(old: &[Value], new: &[Value]) -> BTreeSet<Change> {
-    let pairs = old.iter().zip(new).enumerate();
-    pairs
-        .flat_map(|(object, (left, right))| {
-            differences(left, right).into_iter().map(move |path| Change { object, path })
-        })
-        .collect()
+fn changed_fields(positions: impl IntoIterator<Item = usize>, old: &[Value], new: &[Value]) -> BTreeSet<Change> {
+    let fields =
+        |object: usize| differences(&old[object], &new[object]).into_iter().map(move |path| Change { object, path });
+    positions.into_iter().flat_map(fields).collect()
 }
 
 impl<'a> Changes<'a> {
@@ -97,7 +96,17 @@ impl<'a> Changes<'a> {
         is_expected: impl Fn(usize, &[Segment]) -> bool,
         rerender: impl FnOnce() -> Vec<Value>,
     ) -> Self {
-        let mut fields = if old.len() == new.len() { changed_fields(old, new) } else { BTreeSet::new() };
+        Self::among(0..old.len(), [old, new], is_expected, rerender)
+    }
+
+    /// The same, if the objects at all other `positions` are known to be equal.
+    fn among(
+        positions: impl IntoIterator<Item = usize>,
+        [old, new]: [&'a [Value]; 2],
+        is_expected: impl Fn(usize, &[Segment]) -> bool,
+        rerender: impl FnOnce() -> Vec<Value>,
+    ) -> Self {
+        let mut fields = if old.len() == new.len() { changed_fields(positions, old, new) } else { BTreeSet::new() };
         fields.retain(|change| !is_expected(change.object, &change.path));
 
         let is_in_resources = |change: &Change| change.path.iter().rev().nth(2) == Some(&json::key("resources"));
@@ -105,7 +114,7 @@ impl<'a> Changes<'a> {
         if !fields.iter().all(is_in_resources) {
             let old_again = rerender();
             if old_again.len() == old.len() {
-                random = changed_fields(old, &old_again);
+                random = changed_fields(0..old.len(), old, &old_again);
             }
         }
         Self { old, new, fields: &fields - &random, random }

@@ -214,7 +214,7 @@ impl EditForecast {
 
         let changes = subject.catalog.random_fields.changes(
             &self.pipeline.label(),
-            [&self.output.objects, &actual.objects],
+            [&self.output, actual],
             |object, path| effect.contains_key(&Field { object, path: path.into() }),
             || subject.render_again(start, &self.build, &self.output),
         );

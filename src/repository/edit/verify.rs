@@ -132,7 +132,7 @@ impl<'a> Verifier<'a> {
         };
         let source = self.scope.source.pipeline.label();
         let changes =
-            catalog.random_fields.changes(&source, [&old_output.objects, &new.objects], is_expected, rerender);
+            catalog.random_fields.changes(&source, [&old_output, &new], is_expected, rerender);
         self.judge(changes, old_output.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
     }
 

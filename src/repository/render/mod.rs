@@ -38,7 +38,7 @@ use self::confine::Obstacle;
 use self::schema::CheckedValues;
 use self::tool::{SCHEMA_MISMATCH, ToolError, Tools};
 use self::unpack::Unpacked;
-use self::variants::{Effect, Variants};
+use self::variants::{Effect, Variant, Variants};
 use super::files::{Files, Snapshot, folder, is_kustomization};
 use super::json::{items, string};
 use super::memo::Memo;
@@ -56,6 +56,8 @@ pub struct Output {
     pub is_schema_mismatch: bool,
     /// A timeout, or a renderer failure that the input is not known to cause.
     transient_failure: Option<String>,
+    /// Set if it is predicted.
+    variant: Option<Variant>,
 }
 
 impl Output {

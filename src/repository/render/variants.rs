@@ -1,7 +1,7 @@
 //! Outputs that differ from one render in a few fields. Only the fields are kept, so that hundreds of predictions for a
 //! large kustomization take little more memory than its render.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
@@ -18,6 +18,39 @@ pub(crate) struct Field {
     /// The position of the object in the render.
     pub object: usize,
     pub path: Arc<[Segment]>,
+}
+
+/// How an output was derived from a render.
+#[derive(Clone, Debug)]
+pub(super) struct Variant {
+    base: Arc<Output>,
+    effect: Arc<Effect>,
+}
+
+impl Output {
+    /// The positions of the objects that may differ in `other`. Two variants of one render need few comparisons.
+    pub(crate) fn may_differ_at(&self, other: &Self) -> BTreeSet<usize> {
+        match self.variant.as_ref().zip(other.variant.as_ref()) {
+            Some((own, other)) if Arc::ptr_eq(&own.base, &other.base) => differing_objects(&own.effect, &other.effect),
+            _ => (0..self.objects.len()).collect(),
+        }
+    }
+}
+
+fn differing_objects(left: &Effect, right: &Effect) -> BTreeSet<usize> {
+    let mut left = left.iter().peekable();
+    let mut right = right.iter().peekable();
+    let mut objects = BTreeSet::new();
+    loop {
+        let only_in_one = match (left.peek(), right.peek()) {
+            (Some(one), Some(other)) if one == other => left.next().and(right.next()).and(None),
+            (Some((one, _)), Some((other, _))) if one < other => left.next(),
+            (_, Some(_)) => right.next(),
+            (Some(_), None) => left.next(),
+            (None, None) => return objects,
+        };
+        objects.extend(only_in_one.map(|(field, _)| field.object));
+    }
 }
 
 #[derive(Debug)]
@@ -50,13 +83,15 @@ impl Variants {
             Some(index) => copies.remove(index),
             None => WorkingCopy { effect: Arc::default(), output: self.base.clone() },
         };
-        let objects = &mut Arc::make_mut(&mut output).objects;
-        for field in earlier.keys().filter(|field| !effect.contains_key(field)) {
-            objects[field.object].clone_from(&self.base.objects[field.object]);
+        let Output { objects, variant, .. } = Arc::make_mut(&mut output);
+        for object in differing_objects(&earlier, effect) {
+            objects[object].clone_from(&self.base.objects[object]);
+            let from_here = effect.range(Field { object, path: Arc::default() }..);
+            for (field, value) in from_here.take_while(|(field, _)| field.object == object) {
+                json::set(&mut objects[object], &field.path, value.clone());
+            }
         }
-        for (field, value) in effect.iter() {
-            json::set(&mut objects[field.object], &field.path, value.clone());
-        }
+        *variant = Some(Variant { base: self.base.clone(), effect: effect.clone() });
 
         copies.push(WorkingCopy { effect: effect.clone(), output: output.clone() });
         output
@@ -82,5 +117,18 @@ mod tests {
         assert_eq!(variants.with(&cpu_of(2)).objects, [json!({}), json!({}), json!({"cpu": 2})]);
         assert_eq!(held.objects, [json!({"cpu": 2}), json!({}), json!({})]);
         assert_eq!(variants.copies.lock().unwrap().len(), 2);
+    }
+
+    #[test]
+    fn only_variants_of_one_render_skip_objects() {
+        let [variants, others] = [(); 2].map(|()| Variants::of(Arc::new(Output::complete(vec![json!({}); 3]))));
+        let first = variants.with(&cpu_of(0));
+        let mut effect = Effect::clone(&cpu_of(0));
+        effect.extend(Effect::clone(&cpu_of(2)));
+
+        assert_eq!(first.may_differ_at(&variants.with(&Arc::new(effect.clone()))), [2].into());
+        effect.values_mut().for_each(|amount| *amount = json!(3));
+        assert_eq!(first.may_differ_at(&variants.with(&Arc::new(effect))), [0, 2].into());
+        assert_eq!(first.may_differ_at(&others.with(&cpu_of(0))), [0, 1, 2].into());
     }
 }
