@@ -11,8 +11,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use super::discovery::pipeline::{ParentStage, narrow};
-use super::edit::forecast::{EditForecast, Verdict};
+use super::discovery::subject::Subject;
+use super::edit::forecast::{self, EditForecast, Verdict};
 use super::edit::search::place;
+use super::edit::take_out::then_place;
+use super::error::PlacementError;
 use super::files::{Edits, Snapshot};
 use super::identify::{Scope, Sought, Source, identify, with_source};
 use super::live::LiveSource;
@@ -20,7 +23,7 @@ use super::render::build::Build;
 use super::saved::named_source;
 
 use super::edit::probe::Probe;
-use super::{PlacementOptions, Repository};
+use super::{Placement, PlacementOptions, Repository, TakeOut};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
@@ -30,6 +33,7 @@ pub(crate) struct Request {
     pub workload: WorkloadRef,
     pub live: LiveSource,
     pub desired: ContainerResources,
+    pub take_out: Option<TakeOut>,
 }
 
 /// A forecast whose predictions are in the cache.
@@ -44,6 +48,11 @@ pub(crate) struct PredictedRender {
 }
 
 impl Request {
+    /// The number of containers that it edits.
+    fn containers(&self) -> usize {
+        self.desired.len().max(self.take_out.as_ref().map_or(0, |take_out| take_out.rejected.len()))
+    }
+
     /// Equal for the workloads of one release. `None` if nothing suggests a chart.
     fn release(&self) -> Option<String> {
         let live = &self.live;
@@ -103,7 +112,7 @@ impl Repository {
         }
     }
 
-    fn sought<'a>(&'a self, Request { workload, live, desired }: &'a Request) -> Sought<'a> {
+    fn sought<'a>(&'a self, Request { workload, live, desired, .. }: &'a Request) -> Sought<'a> {
         Sought { subject: self.subject(workload, live), desired, accepts_twins: false }
     }
 
@@ -153,7 +162,7 @@ impl Repository {
             return None;
         }
 
-        let containers = requests.iter().map(|request| request.desired.len()).sum::<usize>();
+        let containers = requests.iter().map(|request| request.containers()).sum::<usize>();
         // Its edit may change a build that other sources share, whose render would be outdated by their edits.
         let is_kustomized =
             |stage: &ParentStage| matches!(&stage.build, Build::Manifests(own) if own.needs_kustomize());
@@ -203,19 +212,55 @@ impl Repository {
     ) -> Edits {
         let mut edits = self.edits.clone();
         for request in requests {
-            let sought @ Sought { subject, desired, .. } = self.sought(request);
-            let snapshot = Snapshot { edits: &edits, ..self.snapshot() };
-
-            // To identify it after the edits would take the renders that the forecast saves.
-            let placement = with_source(sought, self.snapshot(), &options.naming, |source| {
-                let resolved = source.pipeline.resolve(&self.catalog, snapshot);
-                let source =
-                    &Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() };
-                place(Scope { subject, snapshot, source }, desired, options, forecast, &self.consumers)
-            });
+            let placement =
+                self.search_ahead(request, options, Snapshot { edits: &edits, ..self.snapshot() }, forecast);
             edits.extend(placement.map(|placement| placement.files).unwrap_or_default());
             on_done();
         }
         edits
     }
+
+    fn search_ahead(
+        &self,
+        request: &Request,
+        options: &PlacementOptions,
+        snapshot: Snapshot<'_>,
+        forecast: Option<&EditForecast>,
+    ) -> Result<Placement, PlacementError> {
+        let sought @ Sought { subject, desired, .. } = self.sought(request);
+        let options = &PlacementOptions { take_out: request.take_out.clone(), ..options.clone() };
+
+        // To identify it after the edits would take the renders that the forecast saves.
+        with_source(sought, self.snapshot(), &options.naming, |source| {
+            let source = &resolved_in(subject, snapshot, source);
+            let scope = Scope { subject, snapshot, source };
+            let Some(take_out) = &options.take_out else {
+                return place(scope, desired, options, forecast, &self.consumers);
+            };
+
+            then_place(scope, desired, take_out, forecast, |snapshot, remaining| {
+                let source = &rendered_in(subject, snapshot, source, forecast);
+                place(Scope { subject, snapshot, source }, remaining, options, forecast, &self.consumers)
+            })
+        })
+    }
+}
+
+fn resolved_in(subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Source) -> Source {
+    let resolved = source.pipeline.resolve(subject.catalog, snapshot);
+    Source { resolved: resolved.unwrap_or_else(|_| source.resolved.clone()), ..source.clone() }
+}
+
+/// The source after a removal, which has changed the workload itself.
+fn rendered_in(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    source: &Source,
+    forecast: Option<&EditForecast>,
+) -> Source {
+    let source = resolved_in(subject, snapshot, source);
+    let leaf = narrow(subject.catalog, &source.resolved.leaf, &subject.definitions());
+    let output = forecast::render(forecast, subject, snapshot, &leaf);
+    let rendered = subject.workload_index(&output.objects).map(|index| output.objects[index].clone());
+    Source { rendered, ..source }
 }

@@ -275,7 +275,7 @@ impl Repository {
         let Some(take_out) = &options.take_out else { return place_after(snapshot, desired) };
 
         let source = &identify(sought, snapshot, naming)?;
-        edit::take_out::then_place(Scope { subject, snapshot, source }, desired, take_out, place_after)
+        edit::take_out::then_place(Scope { subject, snapshot, source }, desired, take_out, None, place_after)
     }
 
     /// Checks the `actual` contents of files after a git hook against the `planned` ones, which must include the same

@@ -59,6 +59,13 @@ pub(crate) struct Refusal {
     pub advice: Advice,
 }
 
+/// How [`Planner::place`] will probably be called.
+pub(crate) struct ExpectedEdit {
+    pub workload: WorkloadRef,
+    pub desired: ContainerResources,
+    pub take_out: Option<TakeOut>,
+}
+
 /// The check of all edits together.
 pub(crate) struct Confirmation {
     pub predictions: Vec<PredictedRender>,
@@ -351,20 +358,16 @@ impl Planner {
     pub(crate) async fn render_ahead(
         &self,
         session: &Session,
-        expected: Vec<Recommendation>,
+        expected: Vec<ExpectedEdit>,
         on_done: impl Fn() + Send + Sync + 'static,
         signals: &Signals,
     ) -> CommandResult<Vec<PredictedRender>> {
         let mut requests = Vec::new();
-        for recommendation in expected {
-            let reading = live_source(session, Some(&self.clone), &recommendation.workload);
+        for ExpectedEdit { workload, desired, take_out } in expected {
+            let reading = live_source(session, Some(&self.clone), &workload);
             // The placement reports a workload that cannot be read.
             let Ok(live) = signals.interruptible("interrupted", reading).await? else { continue };
-            requests.push(Request {
-                desired: recommendation.containers().clone(),
-                workload: recommendation.workload,
-                live,
-            });
+            requests.push(Request { workload, live, desired, take_out });
         }
 
         let repository = self.repository.clone();

@@ -8,6 +8,7 @@ use super::CommitArgs;
 use super::next_steps::CommitBranch;
 use super::output::CommitItem;
 use super::revert::Reverted;
+use super::take_out::Rejections;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::core::model::recommendation::Recommendation;
@@ -63,6 +64,7 @@ pub(super) struct Chooser<'a> {
     pub blocked: &'a Blocked,
     /// Set with `--revert`.
     pub reverted: Option<&'a Reverted>,
+    pub rejections: &'a Rejections,
 }
 
 impl Chooser<'_> {

@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::FutureExt as _;
-
+use super::ahead::{next_batch, render_ahead};
 use super::choice::{Choice, Chooser};
 use super::output::{CommitItem, Refused};
 use super::progress::Tally;
@@ -16,28 +15,18 @@ use super::review::Proposed;
 use super::selection::{reject_unhealthy, workload_label};
 use super::skipped::{self, Cause, Skipped};
 use super::{admission, hazards, refusal};
-use crate::cli::session::read_concurrently;
 use crate::cli::ui::streams::{inform, warn, write_stderr};
 use crate::core::model::suggestion::{hint, shell};
-use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
-use crate::core::record::persist::defaulting::with_live_requests;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
-use crate::repository::{Placement, PredictedRender, plugin_note};
+use crate::repository::{Placement, plugin_note};
 use crate::workflows::branch::{Chosen, Identity};
-use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::planner::Confirmation;
-use crate::workflows::validated_values::{WorkloadState, recommendation_of};
-
-/// The most workloads whose renders are in memory at once.
-const RENDERED_AHEAD: usize = 1024;
-
-/// The same for workloads of Helm, each of which has a copy of its release.
-const RELEASES_AHEAD: usize = 128;
+use crate::workflows::validated_values::WorkloadState;
 
 #[derive(Default)]
 pub(super) struct Edits {
@@ -110,17 +99,6 @@ pub(super) async fn plan_edits(
         Box::pin(planning.repeat(confirmation)).await?;
     }
     Ok(planning.report())
-}
-
-/// Each batch renders a kustomization once more, so it is as large as the memory allows.
-fn next_batch(remaining: &[WorkloadState]) -> &[WorkloadState] {
-    let has_release = |present: &WorkloadState| {
-        let deployer = present.workload.as_ref().and_then(|live| live.deployer.as_ref());
-        deployer.is_some_and(|deployer| deployer.tool == ManagedBy::Helm || deployer.kind == "HelmRelease")
-    };
-    let mut with_release = remaining.iter().enumerate().filter(|(_, present)| has_release(present));
-    let end = with_release.nth(RELEASES_AHEAD).map_or(remaining.len(), |(index, _)| index);
-    &remaining[..end.min(RENDERED_AHEAD)]
 }
 
 /// The failed workloads, those of the same sources, and those that read a file which any of them edits.
@@ -330,42 +308,6 @@ fn check_placed(
         reject_unhealthy(chooser.args, present)?;
     }
     reject_dirty(chooser.git, &chooser.planner.dirty, &item.placement)
-}
-
-/// Renders for a batch of workloads, with the values that they usually get.
-async fn render_ahead(
-    Chooser { args, session, planner, signals, .. }: &Chooser<'_>,
-    batch: &[WorkloadState],
-    proposed: Option<&Proposed>,
-    tally: &Arc<Tally>,
-) -> CommandResult<Vec<PredictedRender>> {
-    if args.only_takes_out() {
-        return Ok(Vec::new());
-    }
-    let expected = |present: &WorkloadState| {
-        // Its source is a custom resource.
-        let template = &present.workload.as_ref().filter(|live| live.owner().is_none())?.template;
-        let mut values = match proposed {
-            Some(proposed) => proposed.of(&present.reference)?.recommendation.containers().clone(),
-            None => present.standing.values_with_all_restored(),
-        };
-        values.retain(|name, _| template.contains_key(name));
-        recommendation_of(&present.reference, with_live_requests(values, template, present.pods.iter())).ok()
-    };
-
-    let (workloads, expected): (Vec<_>, Vec<_>) =
-        batch.iter().filter_map(|present| Some((present, expected(present)?))).unzip();
-    let sources = read_sources_ahead(session, expected.iter().map(|one| &one.workload));
-    signals.interruptible("interrupted", sources).await?;
-
-    // The snapshot keeps the answers of admission.
-    let questions =
-        workloads.iter().zip(&expected).map(|(present, values)| admission::ask(session, present, values).map(Ok));
-    let planner = planner.allowing_followers(proposed.is_some());
-    let tally = tally.clone();
-    let rendering = planner.render_ahead(session, expected.clone(), move || tally.add_rendered(), signals);
-    let (predictions, _) = tokio::join!(rendering, signals.interruptible("interrupted", read_concurrently(questions)));
-    predictions
 }
 
 /// The inner error refuses only this workload.

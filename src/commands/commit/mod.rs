@@ -1,6 +1,7 @@
 //! `kubectl kapr commit`: writes validated or proposed values to the manifests in a git work tree, one commit per workload.
 
 mod admission;
+mod ahead;
 mod blocked;
 mod choice;
 mod declare;
@@ -42,6 +43,7 @@ use self::revert::Reverted;
 use self::revert_range::NamedCommits;
 use self::review::Proposed;
 use self::selection::{Selection, select, select_proposed};
+use self::take_out::Rejections;
 use crate::cli::args::formats;
 use crate::cli::args::rollout::DryRun;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
@@ -159,7 +161,7 @@ pub struct CommitArgs {
 }
 
 impl CommitArgs {
-    /// It writes no new values, and only those of a few workloads.
+    /// It writes no new values.
     const fn only_takes_out(&self) -> bool {
         self.selection.from.is_some() || self.revert.is_some()
     }
@@ -219,6 +221,7 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
         signals: &signals,
         blocked: &blocked,
         reverted: reverted.as_ref(),
+        rejections: &Rejections::default(),
     };
     let tally = Tally::new(selected.len());
     let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);

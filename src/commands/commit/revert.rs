@@ -15,8 +15,8 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::resources::Slot;
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::suggestion::{command, hint};
-use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::review::revert::{Health, Revert};
 use crate::error::CommandResult;
 use crate::render::commit_message::Review;
@@ -25,6 +25,7 @@ use crate::repository::git::Git;
 use crate::repository::git_revert::CommitRange;
 use crate::repository::{PlacementOptions, TakeOut};
 use crate::workflows::branch::reader::reverted::{MergedChange, MergedChanges};
+use crate::workflows::planner::ExpectedEdit;
 use crate::workflows::validated_values::WorkloadState;
 
 /// The most files in a warning.
@@ -71,7 +72,7 @@ impl Reverted {
     /// Lists the commits whose values the `items` take back.
     pub(super) async fn name_commits(&self, git: &Git, items: &[CommitItem]) -> CommandResult<()> {
         let changes = items.iter().filter_map(|item| self.workloads.get(&item.recommendation.workload));
-        let files = changes.flat_map(|change| &change.files).map(String::as_str).collect::<BTreeSet<_>>();
+        let files = changes.flat_map(|change| change.files.iter()).map(String::as_str).collect::<BTreeSet<_>>();
         if files.is_empty() {
             return Ok(());
         }
@@ -92,9 +93,7 @@ impl Chooser<'_> {
         let Some((change, live)) = reverted.workloads.get(&present.reference).zip(present.workload.as_ref()) else {
             return Ok(Choice::Nothing(None));
         };
-        let mut health = Health::of(live, &present.pods, &present.record, self.session.clock.now());
-        health.is_unwell |= present.pods_error.is_some();
-        let revert = change.values.revert(&health);
+        let revert = self.revert_of(present, live, change);
         self.name_what_stays(present, &revert, &reverted.range);
         if revert.is_empty() {
             let is_undone = revert == Revert::default();
@@ -107,13 +106,8 @@ impl Chooser<'_> {
             self.name_reused_values(&present.reference, &revert);
         }
 
-        let mut files = change.files.clone();
-        files.retain(|file| self.git.is_manifest(file));
-        let planner = self.planner.allowing_followers(true).with_take_out(Some(TakeOut {
-            rejected: revert.rejected.clone(),
-            base: change.values.before.clone(),
-            base_files: self.git.contents_at(&reverted.range.before, &files).await,
-        }));
+        let take_out = self.take_out_of(&revert, change, &reverted.range).await;
+        let planner = self.planner.allowing_followers(true).with_take_out(Some(take_out));
 
         let only_removes = revert.restored.is_empty();
         let new_pods = NewPods::after_update(live.reference.kind, live.update_scope, live.replicas);
@@ -138,6 +132,28 @@ impl Chooser<'_> {
             inform(&[hint![format!("{name}: no resize removes {}; ", list(&removed)), new_pods.message()]]);
         }
         Ok(choice)
+    }
+
+    pub(super) async fn expected_revert(&self, present: &WorkloadState, reverted: &Reverted) -> Option<ExpectedEdit> {
+        let change = reverted.workloads.get(&present.reference)?;
+        let revert = Some(self.revert_of(present, present.workload.as_ref()?, change)).filter(|one| !one.is_empty())?;
+
+        let take_out = Some(self.take_out_of(&revert, change, &reverted.range).await);
+        Some(ExpectedEdit { workload: present.reference.clone(), desired: revert.restored, take_out })
+    }
+
+    fn revert_of(&self, present: &WorkloadState, live: &WorkloadView, change: &MergedChange) -> Revert {
+        let mut health = Health::of(live, &present.pods, &present.record, self.session.clock.now());
+        health.is_unwell |= present.pods_error.is_some();
+        change.values.revert(&health)
+    }
+
+    async fn take_out_of(&self, revert: &Revert, change: &MergedChange, range: &CommitRange) -> TakeOut {
+        TakeOut {
+            rejected: revert.rejected.clone(),
+            base: change.values.before.clone(),
+            base_files: self.reader.manifests_at(&range.before, &change.files).await,
+        }
     }
 
     /// The printed `helm upgrade` reuses the installed values, because the release may have some that git lacks.

@@ -6,11 +6,14 @@
 //! | `commit --drop-blocked` | the gate and the preflight of `adopt` | the merge base |
 //! | `commit -f`, which also works without a merge base | the trailers of its own commits | the values that stand, those trailers, or the template |
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
 use super::choice::{Choice, Chooser, evidence};
 use super::review::Proposed;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Hint, command, hint, shell};
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
 use crate::core::record::standing::timeline::Rejection;
@@ -18,12 +21,12 @@ use crate::core::record::standing::{ProposalVerdict, Standing};
 use crate::core::review::proposal::Proposal;
 use crate::core::review::{Action, Gate, Review};
 use crate::core::rollout::undo::Undo;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message;
 use crate::repository::TakeOut;
 use crate::workflows::branch::Reading;
 use crate::workflows::branch::reader::BranchSource;
-use crate::workflows::planner::Planner;
+use crate::workflows::planner::{ExpectedEdit, Planner};
 use crate::workflows::proposal::file_name;
 use crate::workflows::validated_values::WorkloadState;
 
@@ -38,6 +41,16 @@ pub(super) struct Rejected {
     pub file: Option<String>,
     /// `None` unless a review branch has changed the source.
     source: Option<Box<BranchSource>>,
+}
+
+/// What has been read ahead, and is yet to be planned. `None` if the branch has no rejected values of the workload.
+#[derive(Default)]
+pub(super) struct Rejections(Mutex<BTreeMap<WorkloadRef, Option<Rejected>>>);
+
+impl Rejections {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<WorkloadRef, Option<Rejected>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Rejected {
@@ -74,11 +87,13 @@ impl Chooser<'_> {
     /// Like [`Self::choose`], and also takes rejected values out of a review branch.
     pub(super) async fn choose_on_branch(&self, present: &WorkloadState) -> CommandResult<Choice> {
         let is_only_task = self.args.selection.from.is_some();
-        let rejected = match &present.workload {
-            Some(live) => self.rejected_on_branch(present, live).await?.map(|rejected| (live, rejected)),
-            None => None,
+        let read_ahead = self.rejections.lock().remove(&present.reference);
+        let rejected = match (read_ahead, &present.workload) {
+            (Some(known), _) => known,
+            (None, Some(live)) => self.rejected_on_branch(present, live).await?,
+            (None, None) => None,
         };
-        let Some((live, rejected)) = rejected else {
+        let Some((live, rejected)) = present.workload.as_ref().zip(rejected) else {
             if !is_only_task {
                 return Box::pin(self.choose(present)).await;
             }
@@ -122,6 +137,30 @@ impl Chooser<'_> {
         Ok(choice)
     }
 
+    /// `None` if nothing is taken out. A refusal is left to [`Self::choose_on_branch`].
+    pub(super) async fn expected_take_out(
+        &self,
+        present: &WorkloadState,
+        live: &WorkloadView,
+    ) -> CommandResult<Option<ExpectedEdit>> {
+        let rejected = match self.rejected_on_branch(present, live).await {
+            Err(error) if error.kind == ErrorKind::Refused => return Ok(None),
+            result => result?,
+        };
+
+        let mut expected = None;
+        if let Some(rejected) = &rejected {
+            let kept = if self.args.only_takes_out() { ContainerResources::new() } else { present.standing.values() };
+            expected = Some(ExpectedEdit {
+                workload: present.reference.clone(),
+                desired: rejected.goal(&kept, live),
+                take_out: self.removal_of(rejected).await,
+            });
+        }
+        self.rejections.lock().insert(present.reference.clone(), rejected);
+        Ok(expected)
+    }
+
     /// Once rolled-back values are merged, no branch changes them. Finding nothing to take out is then no success.
     async fn reject_merged_values(&self, present: &WorkloadState) -> CommandResult<()> {
         let withdrawn = present.undo.as_ref().map(Undo::withdrawn_values).unwrap_or_default();
@@ -156,15 +195,17 @@ impl Chooser<'_> {
         for reason in &rejected.reasons {
             self.session.warn(&[hint![format!("{name}: its proposed values are taken out: "), reason]]);
         }
-        let Some(source) = &rejected.source else { return self.planner.clone() };
+        self.planner.with_take_out(self.removal_of(rejected).await)
+    }
 
-        let mut files = &source.files & &source.deployed.changed;
-        files.retain(|file| self.git.is_manifest(file));
-        self.planner.with_take_out(Some(TakeOut {
+    async fn removal_of(&self, rejected: &Rejected) -> Option<TakeOut> {
+        let source = rejected.source.as_ref()?;
+        let changed = &*source.files & &source.deployed.changed;
+        Some(TakeOut {
             rejected: restrict_to_keys(&source.values.head, &rejected.values),
             base: source.values.base.clone(),
-            base_files: self.git.contents_at(&source.deployed.base, &files).await,
-        }))
+            base_files: self.reader.manifests_at(&source.deployed.base, &changed).await,
+        })
     }
 
     /// The values that stand, without those of runs that git has replaced with other than the `rejected` values.

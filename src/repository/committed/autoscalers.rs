@@ -29,9 +29,12 @@ impl CommitFiles {
 }
 
 fn scales(object: &Value, workload: &WorkloadRef) -> bool {
+    if !KINDS.contains(&json::string(&object["kind"])) {
+        return false;
+    }
+
     let target = &object["spec"]["scaleTargetRef"];
-    KINDS.contains(&json::string(&object["kind"]))
-        && target["name"] == workload.name
+    target["name"] == workload.name
         && target["kind"].as_str().unwrap_or("Deployment") == workload.kind.name()
         && json::namespace(object).is_none_or(|namespace| namespace == workload.namespace)
 }

@@ -8,17 +8,16 @@ use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::ContainerResources;
 use crate::repository::consumers::Consumers;
 use crate::repository::doubt::{Doubts, plugin_note};
-use crate::repository::edit::doubts::{Change, about_change, about_rendering};
+use crate::repository::edit::doubts::{Change, about_change, about_rendering, without_neighbors};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Scope;
 use crate::repository::json;
 
-/// The merge base of a branch.
+/// A source at the merge base of a branch.
 pub(crate) struct Before {
-    pub values: ContainerResources,
     /// The inputs that the branch changes. A new one is empty.
     pub files: Edits,
-    /// All files in which it changes a line about CPU or memory.
+    /// Those in which it changes a line about CPU or memory.
     pub with_resources: BTreeSet<String>,
 }
 
@@ -32,9 +31,15 @@ impl CommitFiles {
             .collect()
     }
 
-    /// `head` is what this commit gives the workload.
-    pub(crate) fn doubts(&self, query: &SourceQuery, head: &Rendition, before: &Before) -> Doubts {
-        let mut replaced = before.values.clone();
+    /// `head` is what this commit gives the workload, and `base` what the merge base gives it.
+    pub(crate) fn doubts(
+        &self,
+        query: &SourceQuery,
+        head: &Rendition,
+        base: &ContainerResources,
+        before: &Before,
+    ) -> Doubts {
+        let mut replaced = base.clone();
         replaced.retain(|name, old| head.values.get(name).is_some_and(|new| new != old));
         if replaced.is_empty() {
             return about_rendering(&head.source, &head.output);
@@ -42,7 +47,7 @@ impl CommitFiles {
 
         let snapshot = Snapshot { edits: &before.files, ..self.snapshot() };
         let scope = Scope { subject: self.subject(query), snapshot, source: &head.source };
-        let files = before.files.keys().filter(|file| before.with_resources.contains(*file)).cloned().collect();
+        let files = without_neighbors(scope, &head.leaf, &before.with_resources);
 
         let change = Change { values: &head.values, output: &head.output, files: &files, replaced: &replaced };
         about_change(scope, &change, self.consumers.get_or_init(|| Consumers::read(&self.catalog)))

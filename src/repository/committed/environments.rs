@@ -7,8 +7,9 @@ use std::sync::Arc;
 use super::objects::{Objects, RenderedObject};
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
-use crate::repository::discovery::catalog::DeclaredOwner;
+use crate::repository::discovery::catalog::{Catalog, DeclaredOwner};
 use crate::repository::discovery::pipeline::narrow;
+use crate::repository::files::is_kustomization;
 use crate::repository::identify::Scope;
 use crate::repository::live::OwnerKind;
 use crate::repository::readers::{ReaderKind, Readers, Relation};
@@ -19,6 +20,13 @@ use crate::repository::render::build::{Build, Manifests};
 /// That is `None` if it is not known.
 #[derive(Default)]
 pub(crate) struct Environments(BTreeMap<String, Option<Arc<Output>>>);
+
+/// The files of a source that a branch changes.
+pub(crate) struct ChangedInputs {
+    all: BTreeSet<String>,
+    /// One for each set of readers. The files of a folder mostly have the same.
+    samples: Vec<String>,
+}
 
 impl Environments {
     /// Those that may deploy something else than at an `earlier` commit.
@@ -66,12 +74,7 @@ impl CommitFiles {
         objects
     }
 
-    pub(crate) fn other_environments(
-        &self,
-        query: &SourceQuery,
-        source: &Rendition,
-        changed: &BTreeSet<String>,
-    ) -> Environments {
+    pub(crate) fn changed_inputs(&self, source: &Rendition, changed: &BTreeSet<String>) -> ChangedInputs {
         let mut inputs = self.catalog.inputs(&source.leaf).files.clone();
         // A `HelmRelease` has its values in the manifests that declare it.
         let parent =
@@ -81,16 +84,28 @@ impl CommitFiles {
         {
             inputs.extend(self.catalog.inputs(&parent.build).files.iter().cloned());
         }
-        let shared = inputs.intersection(changed).map(String::as_str).collect::<BTreeSet<_>>();
 
+        let all = &inputs & changed;
+        let mut known = BTreeSet::new();
+        let samples = all.iter().filter(|file| known.insert(Readership::of(&self.catalog, file))).cloned().collect();
+        ChangedInputs { all, samples }
+    }
+
+    pub(crate) fn other_environments(
+        &self,
+        query: &SourceQuery,
+        source: &Rendition,
+        changed: &ChangedInputs,
+    ) -> Environments {
         let scope = Scope { subject: self.subject(query), snapshot: self.snapshot(), source: &source.source };
         let mut environments = Environments::default();
-        for reader in shared.iter().flat_map(|file| Readers::of(scope, file).others()) {
+        for reader in changed.samples.iter().flat_map(|file| Readers::of(scope, file).others()) {
             match reader.kind {
                 _ if reader.relation != Relation::Other => {}
                 // Nothing shows that the set has a further cluster.
                 ReaderKind::Owner(owner) if is_placeholder(owner) && owner.leaf.label() == source.leaf.label() => {}
-                ReaderKind::Owner(owner) if shared.iter().any(|file| owner.leaf_reads(file)) => {
+                ReaderKind::Owner(owner) if changed.all.iter().any(|file| owner.leaf_reads(file)) => {
+                    let shared = changed.all.iter().map(String::as_str).collect();
                     let output = self.catalog.renderer.render(
                         self.snapshot(),
                         &narrow(&self.catalog, &owner.leaf, &shared),
@@ -103,6 +118,27 @@ impl CommitFiles {
             }
         }
         environments
+    }
+}
+
+/// What decides which owners and overlays read a file.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Readership<'a> {
+    kustomizations: Vec<&'a str>,
+    /// Their positions among the catalog's environments.
+    owners: Vec<usize>,
+    /// A kustomization may be an environment itself.
+    own_kustomization: Option<&'a str>,
+}
+
+impl<'a> Readership<'a> {
+    fn of(catalog: &'a Catalog, file: &'a str) -> Self {
+        let owners = catalog.environments().enumerate().filter(|(_, owner)| owner.any_build_reads(file));
+        Self {
+            kustomizations: catalog.readers(file).collect(),
+            owners: owners.map(|(index, _)| index).collect(),
+            own_kustomization: is_kustomization(file).then_some(file),
+        }
     }
 }
 

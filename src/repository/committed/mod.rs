@@ -375,7 +375,16 @@ fn invalid_quantity(workload: &Value) -> Option<String> {
     })
 }
 
+/// Equal for the workloads that are rendered from the same files.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SourceKey(String);
+
 impl Rendition {
+    pub(crate) fn source_key(&self) -> SourceKey {
+        let builds = self.source.resolved.builds().chain([&self.leaf]).collect::<Vec<_>>();
+        SourceKey(format!("{:?} {builds:?} {}", self.source.pipeline, self.is_approximate()))
+    }
+
     pub(crate) const fn is_approximate(&self) -> bool {
         self.incomplete_reason.is_some()
     }

@@ -18,6 +18,7 @@ use crate::core::model::workload::WorkloadKind;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
 use crate::repository::consumers::stages::stages;
+use crate::repository::edit::addressees::AddressedFiles;
 use crate::repository::edit::changes::RandomFields;
 use crate::repository::edit::documents::ParsedFiles;
 use crate::repository::files::{
@@ -68,6 +69,7 @@ pub(crate) struct Catalog {
     pub renderer: Renderer,
     pub random_fields: RandomFields,
     pub parsed_files: ParsedFiles,
+    pub addressed_files: AddressedFiles,
     pub findings: Findings,
     pub named_by_scripts: Memo<String, bool>,
     layouts: Memo<String, Layout>,
@@ -99,6 +101,7 @@ impl Catalog {
             renderer,
             random_fields: RandomFields::default(),
             parsed_files: ParsedFiles::default(),
+            addressed_files: AddressedFiles::default(),
             findings: Findings::default(),
             named_by_scripts: Memo::default(),
             layouts: Memo::default(),

@@ -1,16 +1,15 @@
 //! The YAML documents that a build reads, and which object each of them is for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
 use super::locations::{EditLocation, Preference};
 use super::order::has_other_purpose;
-use crate::manifest::kustomization::{self, PatchSource};
 use crate::manifest::path::{Segment, Shape, json_documents};
 use crate::repository::discovery::catalog::{Catalog, may_become};
-use crate::repository::files::{Snapshot, folder, join};
+use crate::repository::files::Snapshot;
 use crate::repository::json::{self, JsonPath, items, key, last_key, string};
 use crate::repository::render::build::Build;
 
@@ -21,10 +20,10 @@ pub(super) struct SourceDocument {
     pub path: JsonPath,
     pub value: Arc<Value>,
     /// The name in its metadata. The search of each workload asks all documents of its build for this and the next.
-    name: Arc<str>,
-    is_patch: bool,
+    pub name: Arc<str>,
+    pub is_patch: bool,
     /// For an inline patch, a pattern for the names that it applies to.
-    inline_target: Option<String>,
+    pub inline_target: Option<String>,
     /// The kind in that target, which may be empty.
     inline_kind: Option<String>,
 }
@@ -144,96 +143,7 @@ impl ParsedFiles {
     }
 }
 
-/// Tells the documents of one workload from those of its neighbors, whose containers often have the same name.
-pub(super) struct Addressees<'a> {
-    rendered_name: &'a str,
-    /// The longest name of a manifest that may have become the workload: `web-api`, and not `web`.
-    defined_name: &'a str,
-    /// For each patch file, the name patterns of its targets. `None` stands for the name in its metadata.
-    targets: BTreeMap<String, Vec<Option<String>>>,
-}
-
-impl<'a> Addressees<'a> {
-    pub(super) fn of(
-        catalog: &Catalog,
-        snapshot: Snapshot<'_>,
-        build: &Build,
-        documents: &'a [SourceDocument],
-        workload: &'a Value,
-    ) -> Self {
-        let manifests = documents.iter().filter(|document| document.may_define(workload) && !document.is_patch);
-        let names = manifests.map(|document| json::name(&document.value)).filter(|name| is_literal(name));
-        let defined_name = names.max_by_key(|name| name.len()).unwrap_or_default();
-
-        let mut targets = BTreeMap::<_, Vec<_>>::new();
-        for file in &catalog.inputs(build).kustomizations {
-            let text = snapshot.masked_text(file);
-            if !text.contains("patches") {
-                continue;
-            }
-            for entry in kustomization::read(&text).unwrap_or_default().patches {
-                if let PatchSource::File(path) = entry.source {
-                    let target = entry.target.map(|target| target.name.unwrap_or_default());
-                    targets.entry(join(folder(file), &path).unwrap_or_default()).or_default().push(target);
-                }
-            }
-        }
-        Self { rendered_name: json::name(workload), defined_name, targets }
-    }
-
-    /// Whether all that applies the document names another object.
-    pub(super) fn is_for_another(&self, document: &SourceDocument) -> bool {
-        self.patterns(document).iter().all(|name| self.names_another(name))
-    }
-
-    /// The names that the document applies to. An empty one may be any.
-    fn patterns<'d>(&'d self, document: &'d SourceDocument) -> Vec<&'d str> {
-        let own_name = &*document.name;
-        match (&document.inline_target, self.targets.get(&document.file)) {
-            (Some(name), _) => vec![name],
-            (None, Some(targets)) => targets.iter().map(|target| target.as_deref().unwrap_or(own_name)).collect(),
-            (None, None) if document.is_patch => vec![""],
-            (None, None) => vec![own_name],
-        }
-    }
-
-    fn names_another(&self, name: &str) -> bool {
-        is_literal(name) && !(may_become(name, self.rendered_name) && name.contains(self.defined_name))
-    }
-}
-
-/// Whether an edit at the location can change no other of the `rendered` objects than the one at `position`.
-pub(super) fn reaches_only(
-    catalog: &Catalog,
-    snapshot: Snapshot<'_>,
-    build: &Build,
-    location: &EditLocation,
-    rendered: &[Value],
-    position: usize,
-) -> bool {
-    let workload = &rendered[position];
-    let documents = input_documents(catalog, snapshot, &[build], &["ontainers"]);
-    let manifests = documents.iter().filter(|one| one.value["kind"] == workload["kind"] && !one.is_patch);
-    let names = manifests.map(|one| &*one.name).collect::<BTreeSet<_>>();
-    // A base that is included twice becomes several workloads.
-    let has_copies = rendered.iter().filter(|object| object["kind"] == workload["kind"]).count() > names.len();
-    // The target of a patch need not name a kind.
-    let namesakes = rendered.iter().filter(|object| json::name(object) == json::name(workload));
-    if has_copies || namesakes.filter(|object| json::containers(object).next().is_some()).count() > 1 {
-        return false;
-    }
-    if !location.setup.is_empty() {
-        return true;
-    }
-
-    let in_file = catalog.parsed_files.documents(&location.file, &snapshot.masked_text(&location.file));
-    let enclosing = in_file.iter().filter(|document| location.path.starts_with(&document.path));
-    let Some(document) = enclosing.max_by_key(|document| document.path.len()) else { return false };
-    let addressees = Addressees::of(catalog, snapshot, build, &documents, workload);
-    matches!(addressees.patterns(document)[..], [name] if is_literal(name) && !addressees.names_another(name))
-}
-
 /// Whether a name has neither a pattern nor a variable.
-fn is_literal(name: &str) -> bool {
+pub(super) fn is_literal(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::addressees::NeighborFiles;
 use super::risks::Risks;
 use super::unread;
 use super::verify::Verifier;
@@ -9,11 +10,12 @@ use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::repository::consumers::Consumers;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
-use crate::repository::files::Edits;
+use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::installed::{doubt_about_replaced_values, had_live_resources};
 use crate::repository::identify::{Scope, Source};
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::Output;
+use crate::repository::render::build::Build;
 use crate::repository::{PlacementOptions, json};
 
 /// A change of resources that is committed.
@@ -53,6 +55,17 @@ pub(crate) fn about_rendering(source: &Source, output: &Output) -> Doubts {
     let own = output.incomplete_reason.as_deref().filter(|_| !output.lacks_only_plugin);
     let reasons = own.into_iter().chain(source.resolved.incomplete_reason());
     Doubts::default().with(reasons.map(|reason| Doubt::NotRendered { reason: reason.to_owned() }))
+}
+
+/// The `changed` files that may set the workload's resources, before the change or after it. `scope` has them as they were.
+pub(crate) fn without_neighbors(
+    Scope { subject, snapshot, .. }: Scope<'_>,
+    leaf: &Build,
+    changed: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let before = NeighborFiles::of(subject, snapshot, leaf);
+    let after = NeighborFiles::of(subject, Snapshot::unedited(snapshot.files), leaf);
+    changed.iter().filter(|file| !before.contains(file) || !after.contains(file)).cloned().collect()
 }
 
 /// What `commit` would say about the change. `before` has its files as they were.

@@ -1,7 +1,7 @@
 //! Lets one render verify the edits of all workloads of a Helm release or a kustomization.
 //!
 //! For a chart, the probe has shown which key sets which container. In a kustomization, the first location that is
-//! tried nearly always sets its container. So the effect of an edit can be predicted. All edits are planned against
+//! tried nearly always sets its container, and a removal brings back the amount of the merge base. So the effect of an edit can be predicted. All edits are planned against
 //! predictions, and the source is then rendered with all of them. Only if that render is exactly the predicted one do
 //! the predictions for the steps towards it enter the cache. Otherwise, each edit gets a render of its own.
 //!
@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::documents::reaches_only;
+use super::addressees::{RenderedWorkload, SeparateObjects, copies_resources};
 use super::probe::Probe;
+use super::removal::Removal;
 use super::write::Write;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
@@ -40,6 +41,7 @@ pub(crate) struct EditForecast {
     output: Arc<Output>,
     /// `None` for a kustomization.
     chart: Option<ProbedChart>,
+    separate: SeparateObjects,
     /// What the search has expected of its edits of a kustomization.
     expected: RefCell<BTreeMap<RenderKey, Arc<Effect>>>,
     predictions: RefCell<BTreeMap<RenderKey, Arc<Effect>>>,
@@ -82,12 +84,13 @@ impl EditForecast {
 
         let chart = match &build {
             Build::Helm(helm) => Some(ProbedChart::of(scope, helm, &output)?),
-            Build::Manifests(_) if !copies_resources(scope, &build) => None,
+            Build::Manifests(_) if !copies_resources(subject.catalog, snapshot, &build) => None,
             Build::Manifests(_) | Build::Unsupported(_) => return None,
         };
         Some(Self {
             pipeline: source.pipeline.clone(),
             start: render_key(subject, snapshot, &build),
+            separate: SeparateObjects::of(subject.catalog, snapshot, &build, &output.objects),
             build,
             variants: Variants::of(output.clone()),
             output,
@@ -109,13 +112,54 @@ impl EditForecast {
         edits: &Edits,
         block: &[Segment],
     ) {
-        let Some(object) = subject.workload_index(&self.output.objects).filter(|_| self.chart.is_none()) else {
-            return;
-        };
-        if !reaches_only(subject.catalog, snapshot, &self.build, write.location, &self.output.objects, object) {
+        let Some(workload) = self.in_kustomization(subject, snapshot) else { return };
+        if !workload.is_alone_at(write.location) {
             return;
         }
 
+        let field = |key| Field { object: workload.position, path: [block, &json::key_path(key)].concat().into() };
+        let step = write.values.present().map(|(key, amount)| (field(key), key.exact(amount).into())).collect();
+        self.expect_step(subject, snapshot, edits, step);
+    }
+
+    /// The same for a removal.
+    pub(super) fn expect_removal(
+        &self,
+        subject: Subject<'_>,
+        snapshot: Snapshot<'_>,
+        removal: &Removal,
+        edits: &Edits,
+    ) {
+        let Some(workload) = self.in_kustomization(subject, snapshot) else { return };
+        if removal.amounts.is_empty() || !workload.is_alone_in(&removal.documents) {
+            return;
+        }
+
+        let mut step = Effect::new();
+        for (slot, amount) in &removal.amounts {
+            let Some(block) = json::resources_path(workload.object, &slot.container) else {
+                return;
+            };
+            let field = Field { object: workload.position, path: [block, json::key_path(slot.key)].concat().into() };
+            step.insert(field, amount.map(|amount| slot.key.exact(amount)).into());
+        }
+        self.expect_step(subject, snapshot, edits, step);
+    }
+
+    fn in_kustomization<'a>(&'a self, subject: Subject<'a>, snapshot: Snapshot<'a>) -> Option<RenderedWorkload<'a>> {
+        let objects = &self.output.objects;
+        let position = subject.workload_index(objects).filter(|_| self.chart.is_none())?;
+        Some(RenderedWorkload {
+            catalog: subject.catalog,
+            snapshot,
+            build: &self.build,
+            separate: &self.separate,
+            object: &objects[position],
+            position,
+        })
+    }
+
+    fn expect_step(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, edits: &Edits, step: Effect) {
         let before = render_key(subject, snapshot, &self.build);
         let after = render_key(subject, Snapshot { edits, ..snapshot }, &self.build);
         let mut expected = self.expected.borrow_mut();
@@ -126,15 +170,12 @@ impl EditForecast {
         };
         let Some(mut effect) = earlier.filter(|_| after != before) else { return };
 
-        for (key, amount) in write.values.present() {
-            let path = [block, &json::key_path(key)].concat().into();
-            effect.insert(Field { object, path }, key.exact(amount).into());
-        }
+        effect.extend(step);
         expected.entry(after).or_insert_with(|| Arc::new(effect));
     }
 
     /// `None` for another source, or for edits whose effect is not known.
-    pub(crate) fn predict(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Output>> {
+    fn predict(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> Option<Arc<Output>> {
         let key = render_key(subject, snapshot, build);
         if let Some(known) = self.predictions.borrow().get(&key) {
             return Some(self.variants.with(known));
@@ -222,6 +263,17 @@ impl EditForecast {
     }
 }
 
+/// The output of a build, which is predicted if the `forecast` can.
+pub(crate) fn render(
+    forecast: Option<&EditForecast>,
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    build: &Build,
+) -> Arc<Output> {
+    let predicted = forecast.and_then(|forecast| forecast.predict(subject, snapshot, build));
+    predicted.unwrap_or_else(|| subject.render(snapshot, build))
+}
+
 impl Field {
     /// The resources that contain it.
     fn block(&self) -> Self {
@@ -288,14 +340,6 @@ impl ProbedChart {
             fields.filter(|field| !field.read(before).is_null() && field.read(after).is_null()).cloned().collect();
         if self.dropped.is_empty() { Verdict::Failed } else { Verdict::Corrected }
     }
-}
-
-/// Whether a replacement or a variable may read or write resources, by a path such as `containers.0.resources`.
-fn copies_resources(scope: Scope<'_>, build: &Build) -> bool {
-    scope.subject.catalog.inputs(build).files.iter().any(|file| {
-        let text = scope.snapshot.masked_text(file);
-        text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"))
-    })
 }
 
 fn render_key(subject: Subject<'_>, snapshot: Snapshot<'_>, build: &Build) -> RenderKey {

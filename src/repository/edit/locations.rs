@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::documents::{Addressees, SourceDocument, input_documents};
+use super::addressees::Addressees;
+use super::documents::{SourceDocument, input_documents};
 use super::patches::{self, Addition};
 use super::{custom, renamed};
 use crate::core::model::resources::{ContainerResources, ResourceKey};

@@ -9,6 +9,7 @@
 //! For example, the overlays `prod` and `staging` both take a CPU request from their base. An edit of the base would
 //! change `staging` too, so the new value for `prod` goes into a patch in that overlay.
 
+pub(super) mod addressees;
 mod candidates;
 pub(crate) mod changes;
 mod copies;
@@ -28,6 +29,7 @@ mod owner_entries;
 pub(super) mod owner_patches;
 mod patches;
 pub(super) mod probe;
+mod removal;
 mod renamed;
 mod risks;
 pub(crate) mod search;

@@ -95,7 +95,7 @@ impl Risks {
         edits: &Edits,
         file: &String,
     ) -> Result<(), PlacementError> {
-        let merge_base = options.take_out.as_ref().map(|take_out| &take_out.base_files);
+        let merge_base = options.take_out.as_ref().map(|take_out| &*take_out.base_files);
         self.doubts = self.doubts.clone().with(doubt_about_replaced_values(scope, edits, file, merge_base));
         if may_be_overridden(scope, Snapshot { edits, ..scope.snapshot }) {
             self.doubts.add(Doubt::OptionalTargetPath);

@@ -1,23 +1,29 @@
 //! Removes the keys and patches with which a branch has set rejected values. With the old amount in them, they would
 //! hide later changes of a lower layer.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::addressees::NeighborFiles;
+use super::forecast::{self, EditForecast};
+use super::removal::{Removal, Versions};
 use super::search::Placement;
 use super::spelling;
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, Setting, Slot, format_values};
 use crate::manifest::inject::InjectedChange;
 use crate::manifest::removal::candidates;
-use crate::repository::discovery::pipeline::narrow;
+use crate::repository::discovery::pipeline::{ResolvedPipeline, narrow};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, base_name, is_kustomization};
 use crate::repository::followers;
 use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath};
+use crate::repository::render::Output;
 use crate::repository::render::build::Build;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,7 +32,7 @@ pub struct TakeOut {
     /// The values of the merge base.
     pub base: ContainerResources,
     /// The source's changed files, as the merge base has them. A new one is empty.
-    pub base_files: Edits,
+    pub base_files: Arc<Edits>,
 }
 
 /// What the source renders with some edits.
@@ -36,15 +42,19 @@ struct State {
     values: ContainerResources,
     /// Without `values`.
     workload: Value,
-    /// All else that is rendered.
-    rest: BTreeMap<JsonPath, Value>,
+    resolved: ResolvedPipeline,
+    output: Arc<Output>,
+    /// That of the workload in `output`; `None` if its chart is not rendered.
+    position: Option<usize>,
 }
 
 struct Remover<'a> {
     scope: Scope<'a>,
     take_out: &'a TakeOut,
+    forecast: Option<&'a EditForecast>,
+    neighbor_files: NeighborFiles<'a>,
     /// The chart generates a password in each render, and may put its checksum into an annotation.
-    is_random: bool,
+    is_random: OnceCell<bool>,
 }
 
 /// Removes what it can, and then has `place` write the remaining values.
@@ -52,15 +62,13 @@ pub(crate) fn then_place(
     scope: Scope<'_>,
     desired: &ContainerResources,
     take_out: &TakeOut,
+    forecast: Option<&EditForecast>,
     place: impl Fn(Snapshot<'_>, &ContainerResources) -> Result<Placement, PlacementError>,
 ) -> Result<Placement, PlacementError> {
     let Scope { subject, snapshot, source } = scope;
-    let leaf = &source.resolved.leaf;
-    let is_random = matches!(leaf, Build::Helm(_)) && {
-        let output = subject.render(snapshot, leaf);
-        subject.render_again(snapshot, leaf, &output) != output.objects
-    };
-    let remover = Remover { scope, take_out, is_random };
+    let leaf = &narrow(subject.catalog, &source.resolved.leaf, &subject.definitions());
+    let neighbor_files = NeighborFiles::of(subject, Snapshot::unedited(snapshot.files), leaf);
+    let remover = Remover { scope, take_out, forecast, neighbor_files, is_random: OnceCell::new() };
     let first = remover.render(snapshot.edits.clone());
     let last = std::iter::successors(first.clone(), |state| remover.next(state)).last();
     let has_no_replacement = |one: &Setting| desired.amount(&one.slot).is_none();
@@ -100,16 +108,30 @@ pub(crate) fn then_place(
 impl Remover<'_> {
     /// The largest removal that brings back a value of the merge base, and changes nothing else.
     fn next(&self, state: &State) -> Option<State> {
-        let TakeOut { rejected, base_files, .. } = self.take_out;
-        let left = rejected.settings().filter(|one| state.values.has(one)).collect::<Vec<_>>();
+        let left = self.take_out.rejected.settings().filter(|one| state.values.has(one)).collect::<Vec<_>>();
+        let mut files = self.take_out.base_files.iter().filter(|(file, _)| !self.neighbor_files.contains(file));
+        files.find_map(|(file, base)| self.remove_from(state, file, base, &left))
+    }
+
+    fn remove_from(&self, state: &State, file: &str, base: &str, rejected: &[Setting]) -> Option<State> {
         let is_rejected =
-            |text: &str| left.iter().any(|one| json::quantity(one.slot.key, &text.into()) == Some(one.amount));
+            |text: &str| rejected.iter().any(|one| json::quantity(one.slot.key, &text.into()) == Some(one.amount));
         let snapshot = Snapshot { edits: &state.edits, ..self.scope.snapshot };
-        let mut attempts = base_files.iter().flat_map(|(file, base)| {
-            let texts = candidates(&snapshot.text(file).unwrap_or_default(), base, &is_rejected);
-            texts.into_iter().flat_map(move |text| self.with_text(snapshot, file, text))
-        });
-        attempts.find_map(|edits| self.render(edits).filter(|after| self.is_progress(state, after)))
+        let current = snapshot.text(file).unwrap_or_default();
+
+        for text in candidates(&current, base, &is_rejected) {
+            for edits in self.with_text(snapshot, file, text.clone()) {
+                if let Some(forecast) = self.forecast {
+                    let versions = Versions { file, at_merge_base: base, before: &current, after: &text };
+                    let removal = Removal::of(&versions, rejected, &self.take_out.base);
+                    forecast.expect_removal(self.scope.subject, snapshot, &removal, &edits);
+                }
+                if let Some(after) = self.render(edits).filter(|after| self.is_progress(state, after)) {
+                    return Some(after);
+                }
+            }
+        }
+        None
     }
 
     /// An empty file is deleted, so it also leaves its kustomization.
@@ -145,13 +167,45 @@ impl Remover<'_> {
             self.is_random_field(path) || followers::name(&before.workload, &after.workload, path).is_some()
         };
         before.values != after.values
-            && before.rest == after.rest
-            && json::differences(&before.workload, &after.workload).iter().all(may_differ)
             && slots.all(is_allowed)
+            && json::differences(&before.workload, &after.workload).iter().all(may_differ)
+            && self.has_same_rest(before, after)
+    }
+
+    fn has_same_rest(&self, before: &State, after: &State) -> bool {
+        let old = self.other_objects(before);
+        let new = self.other_objects(after);
+        let differences = |(old, new): (&Cow<'_, Value>, &Cow<'_, Value>)| json::differences(old, new);
+
+        before.output.incomplete_reason == after.output.incomplete_reason
+            && before.resolved.incomplete_reason() == after.resolved.incomplete_reason()
+            && old.len() == new.len()
+            && old.iter().zip(&new).flat_map(differences).all(|path| self.is_random_field(&path))
+    }
+
+    /// All that is rendered besides the workload and its owners.
+    fn other_objects<'s>(&self, State { resolved, output, position, .. }: &'s State) -> Vec<Cow<'s, Value>> {
+        let catalog = self.scope.subject.catalog;
+        let others = output.objects.iter().enumerate().filter(|(index, _)| Some(*index) != *position);
+        let others = others.map(|(_, object)| object).filter(|object| !resolved.has_owner(object));
+        let siblings = resolved.parents.iter().flat_map(|stage| stage.siblings(catalog, resolved, &output.objects));
+
+        let all = others.map(Cow::Borrowed).chain(siblings.map(Cow::Owned));
+        all.filter(|object| object["kind"] != "Secret" || !self.is_random()).collect()
     }
 
     fn is_random_field(&self, path: &JsonPath) -> bool {
-        self.is_random && json::last_key(path).contains("checksum")
+        json::last_key(path).contains("checksum") && self.is_random()
+    }
+
+    fn is_random(&self) -> bool {
+        let Scope { subject, snapshot, source } = self.scope;
+        let leaf = &source.resolved.leaf;
+        matches!(leaf, Build::Helm(_))
+            && *self.is_random.get_or_init(|| {
+                let output = subject.render(snapshot, leaf);
+                subject.render_again(snapshot, leaf, &output) != output.objects
+            })
     }
 
     fn render(&self, edits: Edits) -> Option<State> {
@@ -160,13 +214,13 @@ impl Remover<'_> {
         let resolved = source.pipeline.resolve(catalog, snapshot).ok()?;
         let resolved = resolved.comparable_with(&source.resolved, catalog, snapshot);
         let leaf = narrow(catalog, &resolved.leaf, &subject.definitions());
-        let output = subject.render(snapshot, &leaf);
-        let mut objects = output.objects.clone();
+        let output = forecast::render(self.forecast, subject, snapshot, &leaf);
+        let mut position = None;
         let (mut own, pattern) = match (&source.rendered, &leaf, &source.resolved.leaf) {
             (None, Build::Helm(now), Build::Helm(first)) => {
                 (subject.effective_values(snapshot, now), Some(subject.effective_values(self.scope.snapshot, first)))
             }
-            _ => (objects.remove(subject.workload_index(&objects)?), None),
+            _ => (output.objects[*position.insert(subject.workload_index(&output.objects)?)].clone(), None),
         };
         // A patch moves its containers to the front.
         let list = [json::template_path(&own), vec![json::key("spec"), json::key("containers")]].concat();
@@ -184,12 +238,6 @@ impl Remover<'_> {
                 json::set(&mut own, &path, Value::Null);
             }
         }
-        objects.retain(|object| !resolved.has_owner(object));
-        objects.extend(resolved.parents.iter().flat_map(|stage| stage.siblings(catalog, &resolved, &output.objects)));
-        objects.retain(|object| !self.is_random || object["kind"] != "Secret");
-        let all = serde_json::json!([objects, output.incomplete_reason, resolved.incomplete_reason()]);
-        let stable = json::leaves(&all).into_iter().filter(|(path, _)| !self.is_random_field(path));
-        let rest = stable.map(|(path, value)| (path, value.clone())).collect();
-        Some(State { edits, values, workload: own, rest })
+        Some(State { edits, values, workload: own, resolved, output, position })
     }
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::changes::Changes;
 use super::copies;
-use super::forecast::EditForecast;
+use super::forecast::{self, EditForecast};
 use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::suggestion::Hint;
@@ -65,8 +65,7 @@ impl<'a> Verifier<'a> {
     }
 
     pub(super) fn render(&self, snapshot: Snapshot<'_>, build: &Build) -> Arc<Output> {
-        let predicted = self.forecast.and_then(|forecast| forecast.predict(self.scope.subject, snapshot, build));
-        predicted.unwrap_or_else(|| self.scope.subject.render(snapshot, build))
+        forecast::render(self.forecast, self.scope.subject, snapshot, build)
     }
 
     /// The output of the last build, and the index of the workload in it. If a chart cannot be rendered, its values
@@ -131,8 +130,7 @@ impl<'a> Verifier<'a> {
             None => old_output.objects.clone(),
         };
         let source = self.scope.source.pipeline.label();
-        let changes =
-            catalog.random_fields.changes(&source, [&old_output, &new], is_expected, rerender);
+        let changes = catalog.random_fields.changes(&source, [&old_output, &new], is_expected, rerender);
         self.judge(changes, old_output.objects.get(position).unwrap_or(&Value::Null), &new.objects[position], position)
     }
 

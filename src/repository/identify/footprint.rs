@@ -105,8 +105,9 @@ pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nam
             footprint.files.extend(files_in_owner_paths(subject));
         }
         let inputs = subject.catalog.inputs(&leaf);
-        let targets = inputs.files.iter().map(|file| snapshot.files.resolve(file).to_owned());
-        footprint.files.extend(inputs.files.iter().cloned().chain(targets));
+        let targets = inputs.files.iter().filter_map(|file| snapshot.files.link_target(file));
+        footprint.files.append(&mut inputs.files.clone());
+        footprint.files.extend(targets.map(str::to_owned));
         footprint.builds.push(leaf);
     }
     footprint

@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::helm::environments;
 use super::*;
+use crate::core::model::resources::restrict_to_keys;
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -26,17 +27,19 @@ fn umbrella(more: &str) -> WorkTree {
 fn place_all(tree: &WorkTree, is_ahead: bool) -> (Vec<Result<Edits, PlacementError>>, usize) {
     let before = tree.tools.runs.load(std::sync::atomic::Ordering::Relaxed);
     let (mut repository, web, desired) = tree.request();
+    let desired = tree.options.take_out.as_ref().map_or(desired, |undo| restrict_to_keys(&undo.base, &undo.rejected));
     let requests = NAMES.map(|name| Request {
         workload: WorkloadRef { name: name.to_owned(), ..web.clone() },
         live: tree.live.clone(),
         desired: desired.clone(),
+        take_out: tree.options.take_out.clone(),
     });
     if is_ahead {
         repository.render_ahead(&requests, &tree.options, || ());
     }
 
     let mut results = Vec::new();
-    for Request { workload, live, desired } in &requests {
+    for Request { workload, live, desired, .. } in &requests {
         let result = repository.place(workload, live, desired, &tree.options).map(|placement| placement.files);
         repository.apply(result.clone().unwrap_or_default());
         results.push(result);
@@ -77,6 +80,7 @@ fn a_step_in_which_a_workload_inherits_a_value_is_found_out() {
         workload: WorkloadRef { name: name.to_owned(), ..web.clone() },
         live: tree.live.clone(),
         desired: desired.clone(),
+        take_out: None,
     });
     let predictions = repository.render_ahead(&requests, &tree.options, || ());
     let place = |repository: &Repository| repository.place(&requests[0].workload, &tree.live, &desired, &tree.options);
@@ -150,5 +154,91 @@ fn a_replacement_that_was_not_predicted_refuses_only_its_workload() {
 #[ignore = "needs kubectl"]
 fn an_edit_that_reaches_a_neighbor_does_not_hide_one_without_an_effect(#[case] more: &str) {
     let tree = overlay("", more);
+    assert_eq!(place_all(&tree, true).0, place_all(&tree, false).0);
+}
+
+/// An overlay with a manifest for each name, after a branch that has given each the `rejected` values. `change` returns
+/// the files that the branch writes for one name.
+fn to_take_out(rejected: &str, change: fn(&str) -> Vec<(String, String)>) -> WorkTree {
+    let listed = NAMES.map(|name| format!("- {name}.yaml\n")).concat();
+    let mut tree = WorkTree::new(&[("base/kustomization.yaml", &format!("resources:\n{listed}"))]);
+    let mut base_files = Edits::from([("prod/kustomization.yaml".to_owned(), PROD.to_owned())]);
+    base_files.extend(NAMES.map(|name| (format!("base/{name}.yaml"), only_app(name))));
+
+    let mut files = base_files.clone();
+    for (file, text) in NAMES.into_iter().flat_map(change) {
+        base_files.entry(file.clone()).or_default();
+        let known = files.entry(file.clone()).or_default();
+        *known = if files::is_kustomization(&file) { known.clone() + &text } else { text };
+    }
+    files.iter().for_each(|(file, text)| tree.put(file, text));
+
+    tree.options.take_out = Some(TakeOut {
+        rejected: containers(&[("app", rejected)]),
+        base: containers(&[("app", "requests.cpu=100m,limits.memory=128Mi")]),
+        base_files: base_files.into(),
+    });
+    tree
+}
+
+const PROD: &str = "resources: [../base]\nnamespace: shop\npatches:\n";
+
+fn only_app(name: &str) -> String {
+    WEB.replace("      - name: log\n        image: log\n", "").replace("web", name)
+}
+
+fn replaced(name: &str) -> Vec<(String, String)> {
+    vec![(format!("base/{name}.yaml"), only_app(name).replace("100m", "200m"))]
+}
+
+fn replaced_and_added(name: &str) -> Vec<(String, String)> {
+    vec![(format!("base/{name}.yaml"), only_app(name).replace("100m", "200m") + "            cpu: 200m\n")]
+}
+
+fn patch_file(name: &str) -> Vec<(String, String)> {
+    let containers =
+        "      containers:\n      - name: app\n        resources:\n          requests:\n            cpu: 200m\n";
+    let patch = format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata:\n  name: {name}\nspec:\n  template:\n    spec:\n{containers}"
+    );
+    vec![(format!("prod/{name}.yaml"), patch), ("prod/kustomization.yaml".to_owned(), format!("- path: {name}.yaml\n"))]
+}
+
+fn inline_patch(name: &str) -> Vec<(String, String)> {
+    let operation =
+        "- op: replace\n      path: /spec/template/spec/containers/0/resources/requests/cpu\n      value: 200m\n";
+    vec![("prod/kustomization.yaml".to_owned(), format!("- target:\n    name: {name}\n  patch: |-\n    {operation}"))]
+}
+
+#[rstest]
+#[case::replaced("requests.cpu=200m", replaced)]
+#[case::replaced_and_added("requests.cpu=200m,limits.cpu=200m", replaced_and_added)]
+#[case::patch_files("requests.cpu=200m", patch_file)]
+#[case::inline_patches("requests.cpu=200m", inline_patch)]
+#[ignore = "needs kubectl"]
+fn one_build_verifies_the_take_out_of_all_workloads(
+    #[case] rejected: &str,
+    #[case] change: fn(&str) -> Vec<(String, String)>,
+) {
+    let mut tree = to_take_out(rejected, change);
+    let (results, renders) = place_all(&tree, true);
+    assert_eq!(results, place_all(&tree, false).0);
+    assert!(renders <= 3, "{renders} renders");
+
+    results.into_iter().flat_map(Result::unwrap).for_each(|(file, text)| tree.put(&file, &text));
+    for (file, text) in tree.options.take_out.as_ref().unwrap().base_files.iter() {
+        assert_eq!(std::fs::read_to_string(tree.directory.path().join(file)).unwrap(), *text, "{file}");
+    }
+}
+
+/// The file has the name of one workload, but its target is all of them.
+#[test]
+#[ignore = "needs kubectl"]
+fn a_patch_for_all_is_not_taken_out_as_that_of_one() {
+    let tree = to_take_out("requests.cpu=200m", |name| {
+        let mut files = if name == "a" { patch_file(name) } else { Vec::new() };
+        files.iter_mut().skip(1).for_each(|(_, entry)| entry.push_str("  target:\n    kind: Deployment\n"));
+        files
+    });
     assert_eq!(place_all(&tree, true).0, place_all(&tree, false).0);
 }

@@ -88,7 +88,7 @@ fn a_value_with_a_follower_can_be_taken_out_again() {
     tree.options.take_out = Some(TakeOut {
         rejected: containers(&[("app", "requests.cpu=20m")]),
         base: base.clone(),
-        base_files: [("chart/values-prod.yaml".to_owned(), "zone: a\n".to_owned())].into(),
+        base_files: Arc::new([("chart/values-prod.yaml".to_owned(), "zone: a\n".to_owned())].into()),
     });
 
     let (repository, workload, _) = tree.request();

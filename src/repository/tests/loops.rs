@@ -125,11 +125,12 @@ fn a_declared_release_of_120_workloads_takes_a_few_renders() {
             workload: WorkloadRef { name: json::name(object).to_owned(), ..web.clone() },
             live: tree.live.clone(),
             desired: containers(&[("app", &format!("requests.cpu={cpu}"))]),
+            take_out: None,
         });
     }
 
     repository.render_ahead(&requests, &tree.options, || ());
-    for Request { workload, live, desired } in &requests {
+    for Request { workload, live, desired, .. } in &requests {
         let placement = repository.place(workload, live, desired, &tree.options).unwrap();
         assert_eq!(placement.unverified(), None);
         assert_eq!(placement.files.keys().collect::<Vec<_>>(), [PROD]);

@@ -114,7 +114,7 @@ fn a_new_entry_can_be_extended_and_taken_out(#[case] mut tree: WorkTree, #[case]
     assert_eq!(tree.text(last).matches("target:").count(), first.files[last].matches("target:").count());
 
     let rejected = containers(&[("app", "requests.cpu=250m,requests.memory=64Mi")]);
-    tree.options.take_out = Some(TakeOut { rejected, base: first.current, base_files: base_files.clone() });
+    tree.options.take_out = Some(TakeOut { rejected, base: first.current, base_files: base_files.clone().into() });
     assert_eq!(tree.set("requests.cpu=100m").files, base_files);
 }
 

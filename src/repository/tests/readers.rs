@@ -175,7 +175,7 @@ fn a_key_that_the_release_has_got_from_the_file_can_be_taken_out() {
     tree.options.take_out = Some(TakeOut {
         rejected: containers(&[("app", "requests.memory=64Mi")]),
         base: base.clone(),
-        base_files: [("prod.yaml".to_owned(), before.to_owned())].into(),
+        base_files: Arc::new([("prod.yaml".to_owned(), before.to_owned())].into()),
     });
 
     let (repository, workload, _) = tree.request();

@@ -24,7 +24,8 @@ fn after_a_cut(mut tree: WorkTree, file: &str, text: &str) -> (Vec<String>, Vec<
     let query = query(&tree);
 
     let source = base.read(&query, None).unwrap();
-    let [before, after] = [&base, &head].map(|commit| commit.other_environments(&query, &source, &changed));
+    let [before, after] = [&base, &head]
+        .map(|commit| commit.other_environments(&query, &source, &commit.changed_inputs(&source, &changed)));
     let pairs = objects::pairs(base.deployed_objects(&changed), &head.deployed_objects(&changed));
     let namespaces = pairs.into_iter().filter_map(|pair| pair.object.namespace).collect();
     (Vec::from_iter(after.changed_since(&before)), namespaces)

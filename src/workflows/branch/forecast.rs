@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::Deployed;
 use super::reach::DeployReach;
+use super::reader::file_sets::FileSet;
 use super::{BranchReader, Identity, MAX_NAMES, Reading};
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::base::name_list::name_list;
@@ -61,9 +62,9 @@ pub(crate) struct DeployForecast {
     pub is_on_branch: bool,
     pub findings: Findings,
     /// Those of its source.
-    pub files: BTreeSet<String>,
+    pub files: FileSet,
     /// Those that the branch changes.
-    pub changed_files: BTreeSet<String>,
+    pub changed_files: FileSet,
 }
 
 impl Watched {
@@ -188,7 +189,7 @@ impl BranchReader {
             is_on_branch: !values.checkout.is_deployed_branch(),
             deployed: values.deployed.clone(),
             files: source.files.clone(),
-            changed_files: &source.inputs & &source.deployed.changed,
+            changed_files: self.shared(&(&*source.inputs & &source.deployed.changed)),
             template,
         });
         Ok(())
@@ -243,7 +244,7 @@ impl BranchReader {
             is_on_branch: false,
             deployed: merged.values,
             files: merged.files,
-            changed_files: BTreeSet::new(),
+            changed_files: FileSet::default(),
             template,
         });
         Ok(())

@@ -102,7 +102,7 @@ async fn merge_obstacles(
     let mut reach = survey.reach();
     for touched in survey.touched.iter().filter(|touched| touched.review.is_some()) {
         reach.decided.insert(touched.workload.clone());
-        reach.decided_files.extend(&touched.source.inputs & &touched.source.deployed.changed);
+        reach.decided_files.extend(&*touched.source.inputs & &touched.source.deployed.changed);
     }
     if reach.decided.is_empty() && survey.outside.is_empty() {
         return Ok(Vec::new());

@@ -365,8 +365,8 @@ impl Survey {
     pub(super) fn not_checked(&self) -> BTreeSet<UncheckedFile> {
         let decided = self.other_objects().filter(|(_, review)| !review.untested.is_empty());
         let mut checked = decided.filter_map(|(object, _)| object.source).collect::<BTreeSet<_>>();
-        checked.extend(self.touched.iter().flat_map(|touched| touched.source.rendered_files.clone()));
-        checked.extend(self.other_sources.iter().flat_map(|other| other.source.rendered_files.clone()));
+        checked.extend(self.touched.iter().flat_map(|touched| touched.source.rendered_files.iter().cloned()));
+        checked.extend(self.other_sources.iter().flat_map(|other| other.source.rendered_files.iter().cloned()));
         checked.insert(CONFIG_FILE.to_owned());
         let mut files = BTreeSet::new();
         for deployed in &self.deployed {

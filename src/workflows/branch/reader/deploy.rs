@@ -1,11 +1,11 @@
 //! What a deploy applies to a workload that the branch need not change: the merge, which has the deployed branch's commits.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::BranchReader;
+use super::file_sets::FileSet;
 use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -22,7 +22,7 @@ pub(crate) struct MergedManifest {
     /// Apart from the values, the live template has what it renders.
     pub has_live_fields: bool,
     /// The files that its source may read at HEAD.
-    pub files: BTreeSet<String>,
+    pub files: FileSet,
 }
 
 impl BranchReader {
@@ -39,7 +39,7 @@ impl BranchReader {
         Ok(match self.render_merge(&query).await? {
             Ok(merged) => Ok(Some(MergedManifest {
                 has_live_fields: merged.has_other_fields_of(&query.live.workload),
-                files: self.footprint(&self.head, &query).await?.files,
+                files: self.shared(&self.footprint(&self.head, &query).await?.files),
                 values: merged.values,
             })),
             Err(PlacementError::Absent { .. }) => Ok(None),

@@ -8,6 +8,7 @@
 //! | `commits` | the index of the files | commit |
 //! | `deployed_branches` | the deployed branch and its merge base | set of synced revisions |
 //! | `changed_objects` | the objects that the branch changes | merge base |
+//! | `file_sets` | its files, and what the branch changes in them | source |
 //! | `readable` | the workloads that an edit must leave readable | namespace |
 //! | `namesakes` | the workloads that may share a name | kind |
 //!
@@ -19,6 +20,7 @@ mod changed_objects;
 mod commits;
 mod deploy;
 mod deployed_branches;
+pub(crate) mod file_sets;
 pub(super) mod namesakes;
 pub(super) mod others;
 pub(super) mod owners;
@@ -34,6 +36,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use self::cache::Cache;
+use self::file_sets::{FileSet, FileSets, SourceFiles};
 use super::deployed::{Deployed, Problem};
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
@@ -42,8 +45,9 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::values::BranchValues;
 use crate::error::{CommandError, CommandResult};
+use crate::repository::committed::environments::ChangedInputs;
 use crate::repository::committed::objects::{BuildChanges, ComparedBuilds, ObjectChange};
-use crate::repository::committed::{Before, Delivery, Rendition, SourceQuery, settings};
+use crate::repository::committed::{Delivery, Rendition, SourceQuery, settings};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::ignore_rule::IgnoreRule;
@@ -69,6 +73,7 @@ pub(crate) struct BranchReader {
     deployed: deployed_branches::DeployedBranches,
     pairs: changed_objects::ObjectPairs,
     compared_builds: ComparedBuilds,
+    file_sets: FileSets,
     neighbors: readable::Neighbors,
     namesakes: tokio::sync::Mutex<namesakes::Namesakes>,
 }
@@ -95,11 +100,11 @@ pub(crate) struct BranchSource {
     /// The other environments that one of its changed files may change.
     pub shared_with: BTreeSet<String>,
     /// The files that it reads, at HEAD or at the merge base.
-    pub files: BTreeSet<String>,
+    pub files: FileSet,
     /// The files of the build that renders it at HEAD. Unlike `files`, they are not those of other candidates.
-    pub inputs: BTreeSet<String>,
+    pub inputs: FileSet,
     /// The changed files whose effect its renders have shown.
-    pub rendered_files: BTreeSet<String>,
+    pub rendered_files: FileSet,
     pub build_changes: Arc<BuildChanges>,
     pub delivery: Delivery,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
@@ -140,6 +145,7 @@ impl BranchReader {
             deployed: Cache::default(),
             pairs: Cache::default(),
             compared_builds: ComparedBuilds::default(),
+            file_sets: FileSets::default(),
             neighbors: tokio::sync::Mutex::default(),
             namesakes: tokio::sync::Mutex::default(),
         }
@@ -206,7 +212,8 @@ impl BranchReader {
         if !is_touched && !is_changed_by_merge && !always {
             return Ok(Reading::Untouched(deployed));
         }
-        let files = [at_head.files, at_head.owner_files, at_base.files].into_iter().flatten().collect();
+        let mut files = at_head.files;
+        files.extend(at_head.owner_files.into_iter().chain(at_base.files));
         self.read_touched(query, deployed, files).await
     }
 
@@ -257,7 +264,7 @@ impl BranchReader {
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
         let mut source = self.branch_source(&query, values, deployed, base.as_ref(), head).await?;
-        source.files = files;
+        source.files = self.shared(&files);
         Ok(Reading::Read(source))
     }
 
@@ -270,36 +277,28 @@ impl BranchReader {
         head: Rendition,
     ) -> CommandResult<Box<BranchSource>> {
         let build_changes = base.map(|base| self.compared_builds.changes(base, &head)).unwrap_or_default();
-        let shared_with = self.changed_environments(query, &deployed, &head).await?;
-        let doubts = self.doubts(query, &deployed, &values, &head).await?;
+        let files = self.source_files(&deployed, base, &head).await?;
+        let shared_with = self.changed_environments(query, &deployed, &head, &files).await?;
         let changed_values = values.head.settings().filter(|one| !values.base.has(one)).collect();
         let ignore_rule = IgnoreRule::of_live(&query.live, &changed_values).map(|rule| rule.to_string());
-        let query = query.clone();
         let before = base.map(Rendition::manifest).cloned().unwrap_or_default();
-        let earlier = base.cloned();
-        let changed = deployed.changed.clone();
-        let at_base = self
-            .with_commit(&deployed.base, move |base| earlier.map(|earlier| base.rendered_files(&earlier, &changed)))
-            .await?;
+
+        let query = query.clone();
         self.with_commit(&self.head, move |committed| {
             let delivery = committed.delivery(&query, &head, &deployed.changed);
             let other_image =
                 delivery.method.other_image().filter(|_| !values.changes_template()).map(OtherImage::warning);
+            let unchecked_parts = committed.unchecked_parts(&query, &head);
             Box::new(BranchSource {
                 shared_with,
                 delivery,
-                files: committed.inputs_of(&head),
-                inputs: committed.inputs_of(&head),
-                rendered_files: &committed.rendered_files(&head, &deployed.changed) | &at_base.unwrap_or_default(),
+                files: files.inputs.clone(),
+                inputs: files.inputs.clone(),
+                rendered_files: files.rendered.clone(),
                 before,
                 after: head.manifest().clone(),
-                warnings: committed
-                    .unchecked_parts(&query, &head)
-                    .into_iter()
-                    .chain(ignore_rule)
-                    .chain(other_image)
-                    .collect(),
-                doubts,
+                warnings: unchecked_parts.into_iter().chain(ignore_rule).chain(other_image).collect(),
+                doubts: committed.doubts(&query, &head, &values.base, &files.before),
                 values,
                 deployed,
                 build_changes,
@@ -308,39 +307,22 @@ impl BranchReader {
         .await
     }
 
-    async fn doubts(
-        &self,
-        query: &Arc<SourceQuery>,
-        deployed: &Deployed,
-        values: &BranchValues,
-        head: &Rendition,
-    ) -> CommandResult<Doubts> {
-        let rendition = head.clone();
-        let files = &self.with_commit(&self.head, move |head| head.value_files(&rendition)).await? & &deployed.changed;
-        let before = Before {
-            values: values.base.clone(),
-            files: self.with_commit(&deployed.base, move |base| base.texts(&files)).await?,
-            with_resources: deployed.with_resources.clone(),
-        };
-
-        let query = query.clone();
-        let rendition = head.clone();
-        self.with_commit(&self.head, move |head| head.doubts(&query, &rendition, &before)).await
-    }
-
     async fn changed_environments(
         &self,
         query: &Arc<SourceQuery>,
         deployed: &Deployed,
         source: &Rendition,
+        files: &Arc<SourceFiles>,
     ) -> CommandResult<BTreeSet<String>> {
-        let at = async |commit: &str| {
+        let at = async |commit: &str, changed: fn(&SourceFiles) -> &ChangedInputs| {
             let query = query.clone();
             let source = source.clone();
-            let changed = deployed.changed.clone();
-            self.with_commit(commit, move |committed| committed.other_environments(&query, &source, &changed)).await
+            let files = files.clone();
+            self.with_commit(commit, move |committed| committed.other_environments(&query, &source, changed(&files)))
+                .await
         };
-        Ok(at(&self.head).await?.changed_since(&at(&deployed.base).await?))
+        let at_head = at(&self.head, |files| &files.changed_at_head).await?;
+        Ok(at_head.changed_since(&at(&deployed.base, |files| &files.changed_at_base).await?))
     }
 
     async fn plainly_sets_no_resources(&self, deployed: &Deployed, files: &BTreeSet<String>) -> CommandResult<bool> {

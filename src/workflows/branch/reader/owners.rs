@@ -149,8 +149,8 @@ impl BranchReader {
             }
         }
         let mut source = self.branch_source(query, values, deployed.clone(), base.as_ref(), head).await?;
-        source.files.insert(owner.source.clone());
-        source.rendered_files.insert(owner.source.clone());
+        Arc::make_mut(&mut source.files).insert(owner.source.clone());
+        Arc::make_mut(&mut source.rendered_files).insert(owner.source.clone());
         Ok(Some(Reading::Read(source)))
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::BranchReader;
+use super::file_sets::FileSet;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cluster::resources::workloads;
@@ -30,7 +31,7 @@ pub(crate) struct MergedChanges {
 pub(crate) struct MergedChange {
     pub values: MergedValues,
     /// The files of its source that the merge has changed.
-    pub files: BTreeSet<String>,
+    pub files: FileSet,
     pub delivery: Delivery,
 }
 
@@ -130,7 +131,8 @@ impl BranchReader {
             (Err(error), _) | (_, Err(error)) => return Ok(Err(error)),
         };
 
-        let files = &(&footprint.files | &footprint.owner_files) & changed;
+        let is_read = |file: &&String| footprint.files.contains(*file) || footprint.owner_files.contains(*file);
+        let files = self.shared(&changed.iter().filter(is_read).cloned().collect());
         let edited = files.clone();
         let delivery = self.with_commit(now, move |committed| committed.delivery(&query, &current, &edited)).await?;
         Ok(Ok(Some(MergedChange { values, files, delivery })))
