@@ -28,6 +28,8 @@ mod from_git;
 mod gate;
 pub(crate) mod gitops;
 #[cfg(unix)]
+#[cfg(unix)]
+mod growth;
 mod manual;
 mod next_pod;
 mod permissions;

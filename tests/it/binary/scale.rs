@@ -13,7 +13,7 @@ use crate::support::eventually::eventually;
 const PLAN: &str = "plan -n shop --from git --exit-code";
 
 /// With this many further workloads, a recommendation for each, and a new branch.
-async fn team_with(count: usize) -> (Team, Vec<String>) {
+pub(super) async fn team_with(count: usize) -> (Team, Vec<String>) {
     let team = Team::start().await;
     let names = (0..count).map(|index| format!("app{index:02}")).collect::<Vec<_>>();
     for name in &names {
