@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
 use http::{Method, Request, Response};
+use hyper::body::Body as _;
 use kube::client::Body;
 use tokio::sync::OnceCell;
 use tower::BoxError;
@@ -25,6 +26,9 @@ use crate::cluster::cache::ttl_cache::TtlCache;
 
 /// The most objects of a kind that are read singly. A Rollout with a `workloadRef` needs two.
 const MAX_SINGLE_READS: usize = 3;
+
+/// A larger list of pods is read again if it is needed again. Its pages would take more memory than the decoded pods.
+const MAX_POD_LIST_BYTES: u64 = 512 << 10;
 
 /// Longer than any command plans.
 pub(crate) const LIFETIME: Duration = Duration::from_hours(24);
@@ -67,8 +71,9 @@ impl Snapshot {
             return Ok(Response::builder().header(CONTENT_TYPE, "application/json").body(json.into_bytes().into())?);
         }
 
+        let keep = if resource_path(request.uri().path()) == ["pods"] { clone_if_small } else { clone_cacheable };
         let send = Box::pin(self.middleware.call(ClientMode::Read, request));
-        self.answers.get_or_load(key, LIFETIME, clone_cacheable, send).await
+        self.answers.get_or_load(key, LIFETIME, keep, send).await
     }
 
     /// `None` if the server has to answer.
@@ -84,6 +89,10 @@ impl Snapshot {
         reads.insert(read.clone());
         (reads.len() > MAX_SINGLE_READS || reads.iter().any(CollectionRead::is_whole)).then(|| Arc::clone(listed))
     }
+}
+
+fn clone_if_small(response: &Response<Body>) -> Option<Response<Body>> {
+    clone_cacheable(response).filter(|copy| copy.body().size_hint().lower() <= MAX_POD_LIST_BYTES)
 }
 
 fn is_kept(request: &Request<Body>) -> bool {

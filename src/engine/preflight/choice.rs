@@ -72,7 +72,7 @@ impl PreflightRunner<'_> {
         &self,
         report: &mut PreflightReport,
         spec: &RunSpec,
-        pods: Vec<PodView>,
+        pods: &[PodView],
     ) -> Result<(), PreflightFailure> {
         if report.corrected_queries(spec).is_none() {
             return Ok(());
@@ -81,7 +81,7 @@ impl PreflightRunner<'_> {
         report.notices.push("The run continues with the corrected query".to_owned());
         let mut chosen = spec.clone();
         chosen.policy.analysis.evaluators = report.analysis(spec).evaluators;
-        match self.try_queries(report, &chosen, &pods).await {
+        match self.try_queries(report, &chosen, pods).await {
             Ok(()) => {}
             Err(TrialError::Invalid(message)) => {
                 return Err(PreflightFailure::Refused(PreflightError::AnalysisUnusable(message)));

@@ -256,7 +256,7 @@ impl PreflightRunner<'_> {
         let may_start =
             || preflight.has_work(spec) && preflight.errors(spec).iter().all(PreflightError::is_lack_of_room);
         if matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Run) && may_start() {
-            self.final_checks(preflight, spec, pods.clone(), depth).await?;
+            self.final_checks(preflight, spec, &pods, depth).await?;
         }
         // An analysis adds the usage that Prometheus knows.
         if readings.usage != preflight.usage {
@@ -363,27 +363,27 @@ impl PreflightRunner<'_> {
         &self,
         preflight: &mut PreflightReport,
         spec: &RunSpec,
-        pods: Vec<PodView>,
+        pods: &[PodView],
         depth: PreflightDepth,
     ) -> Result<(), PreflightFailure> {
         let is_run = depth == PreflightDepth::Run;
         if is_run {
             self.check_run_requirements(preflight, spec).await?;
         }
-        preflight.next_pod = self.check_next_pod(preflight, spec, &pods).await?;
+        preflight.next_pod = self.check_next_pod(preflight, spec, pods).await?;
         // A resumed run keeps the checks that it started with.
         if preflight.is_resumed(spec) {
             return Box::pin(self.try_corrected_queries(preflight, spec, pods)).await;
         }
 
         if spec.policy.verify_startup == Some(StartupMode::Pod) {
-            let (doubt, standby) = self.trial_caveats(&preflight.workload, &pods).await?;
+            let (doubt, standby) = self.trial_caveats(&preflight.workload, pods).await?;
             preflight.input_warnings.extend(doubt);
             preflight.not_checked.extend(standby);
         }
-        Box::pin(self.choose_analysis(preflight, spec, &pods, is_run)).await?;
+        Box::pin(self.choose_analysis(preflight, spec, pods, is_run)).await?;
         if spec.policy.verify && !preflight.is_urgent() {
-            Box::pin(self.choose_startup_check(preflight, spec, &pods)).await?;
+            Box::pin(self.choose_startup_check(preflight, spec, pods)).await?;
         }
         Ok(())
     }
