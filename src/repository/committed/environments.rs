@@ -7,12 +7,11 @@ use std::sync::Arc;
 use super::objects::{Objects, RenderedObject};
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::repository::discovery::application_set::OTHER_CLUSTER;
-use crate::repository::discovery::catalog::{Catalog, DeclaredOwner};
+use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::narrow;
-use crate::repository::files::is_kustomization;
 use crate::repository::identify::Scope;
 use crate::repository::live::OwnerKind;
-use crate::repository::readers::{ReaderKind, Readers, Relation};
+use crate::repository::readers::{ReaderKind, Readers, Readership, Relation};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, Manifests};
 
@@ -118,27 +117,6 @@ impl CommitFiles {
             }
         }
         environments
-    }
-}
-
-/// What decides which owners and overlays read a file.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Readership<'a> {
-    kustomizations: Vec<&'a str>,
-    /// Their positions among the catalog's environments.
-    owners: Vec<usize>,
-    /// A kustomization may be an environment itself.
-    own_kustomization: Option<&'a str>,
-}
-
-impl<'a> Readership<'a> {
-    fn of(catalog: &'a Catalog, file: &'a str) -> Self {
-        let owners = catalog.environments().enumerate().filter(|(_, owner)| owner.any_build_reads(file));
-        Self {
-            kustomizations: catalog.readers(file).collect(),
-            owners: owners.map(|(index, _)| index).collect(),
-            own_kustomization: is_kustomization(file).then_some(file),
-        }
     }
 }
 

@@ -17,8 +17,9 @@ mod owners;
 pub(crate) mod trial;
 mod unowned;
 
-use super::discovery::catalog::DeclaredOwner;
+use super::discovery::catalog::{Catalog, DeclaredOwner};
 use super::discovery::helmfile::Release;
+use super::files::is_kustomization;
 use super::identify::Scope;
 use super::live::OtherRelease;
 use super::render::build::{Build, HelmBuild};
@@ -61,6 +62,27 @@ pub(crate) enum ReaderKind<'a> {
     Installed(&'a OtherRelease, installed::Reading),
     /// The repository does not say what it renders, so every edit is taken to change it.
     Undescribed,
+}
+
+/// What decides which owners and overlays read a file.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Readership<'a> {
+    kustomizations: Vec<&'a str>,
+    /// Their positions among the catalog's environments.
+    owners: Vec<usize>,
+    /// A kustomization may be an environment itself.
+    own_kustomization: Option<&'a str>,
+}
+
+impl<'a> Readership<'a> {
+    pub(crate) fn of(catalog: &'a Catalog, file: &'a str) -> Self {
+        let owners = catalog.environments().enumerate().filter(|(_, owner)| owner.any_build_reads(file));
+        Self {
+            kustomizations: catalog.readers(file).collect(),
+            owners: owners.map(|(index, _)| index).collect(),
+            own_kustomization: is_kustomization(file).then_some(file),
+        }
+    }
 }
 
 impl Relation {
