@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::documents::{SourceDocument, collect_documents, input_documents, is_literal};
 use super::locations::EditLocation;
 use crate::manifest::kustomization::{self, PatchSource};
+use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::{Catalog, may_become};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, folder, join};
@@ -186,7 +187,7 @@ impl<'a> NeighborFiles<'a> {
 }
 
 fn names_by_file(catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> NamesByFile {
-    if copies_resources(catalog, snapshot, build) {
+    if copies_resources(catalog, snapshot, build) || has_other_patches(catalog, snapshot, build) {
         return NamesByFile::new();
     }
 
@@ -212,10 +213,62 @@ fn names_by_file(catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> Na
     by_file
 }
 
-/// Whether a replacement or a variable may read or write resources, by a path such as `containers.0.resources`.
+/// Whether a transformer or the owner may apply a file as a patch, with a target that `PatchTargets` does not know.
+fn has_other_patches(catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> bool {
+    let is_of_owner = matches!(build, Build::Manifests(own) if own.overlay.get("patches").is_some_and(names_file));
+    let mut kustomizations = catalog.inputs(build).kustomizations.clone().into_iter();
+    is_of_owner || kustomizations.any(|file| snapshot.masked_text(&file).contains("transformers"))
+}
+
+fn names_file(patches: &Value) -> bool {
+    json::items(patches).iter().any(|patch| patch["path"].is_string())
+}
+
+/// Whether a replacement or a variable may read or write resources.
 pub(super) fn copies_resources(catalog: &Catalog, snapshot: Snapshot<'_>, build: &Build) -> bool {
     catalog.inputs(build).files.iter().any(|file| {
         let text = snapshot.masked_text(file);
-        text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"))
+        // Such a path also counts in a file that does not parse, or inside a string.
+        let names_resources =
+            text.split_whitespace().any(|word| word.contains("ontainers") && word.contains(".resources"));
+        let has_paths = text.contains("fieldPath") || text.contains("fieldpath");
+        names_resources || has_paths && snapshot.cached_documents(file).iter().any(has_path_to_resources)
     })
+}
+
+fn has_path_to_resources(document: &Value) -> bool {
+    let is_field_path =
+        |segment: &Segment| matches!(segment, Segment::Key(key) if key.to_lowercase().starts_with("fieldpath"));
+    let mut paths = json::leaves(document).into_iter().filter(|(path, _)| path.iter().any(is_field_path));
+    paths.any(|(_, path)| may_hold_resources(json::string(path)))
+}
+
+/// For a path such as `spec.template.spec.containers.0.resources`, or one of its parents.
+fn may_hold_resources(path: &str) -> bool {
+    match path.split_once("ontainers") {
+        Some((_, below)) => {
+            let is_container =
+                below.ends_with(']') && below.matches('[').count() == 1 || below.matches('.').count() <= 1;
+            is_container || below.contains(".resources")
+        }
+        None => ["spec", "template", "jobTemplate"].contains(&path.rsplit('.').next().unwrap_or_default()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    #[rstest]
+    #[case("spec.template.spec.containers.0.resources.limits.cpu", true)]
+    #[case("spec.template.spec.containers.[name=app]", true)]
+    #[case("spec.template.spec.initContainers.0", true)]
+    #[case("spec.template.spec.containers", true)]
+    #[case("spec.template", true)]
+    #[case("spec.template.spec.containers.[name=app].image", false)]
+    #[case("spec.template.spec.containers.0.image", false)]
+    #[case("spec.nodeName", false)]
+    fn a_path_holds_resources_or_their_parent(#[case] path: &str, #[case] holds: bool) {
+        assert_eq!(super::may_hold_resources(path), holds);
+    }
 }

@@ -21,6 +21,7 @@ use super::addressees::{RenderedWorkload, SeparateObjects, copies_resources};
 use super::probe::Probe;
 use super::removal::Removal;
 use super::write::Write;
+use crate::core::model::resources::ContainerResources;
 use crate::manifest::path::Segment;
 use crate::repository::discovery::catalog::Catalog;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
@@ -122,26 +123,27 @@ impl EditForecast {
         self.expect_step(subject, snapshot, edits, step);
     }
 
-    /// The same for a removal.
+    /// The same for a removal, after which each of its slots has the amount of the merge base, or none.
     pub(super) fn expect_removal(
         &self,
         subject: Subject<'_>,
         snapshot: Snapshot<'_>,
         removal: &Removal,
         edits: &Edits,
+        base: &ContainerResources,
     ) {
         let Some(workload) = self.in_kustomization(subject, snapshot) else { return };
-        if removal.amounts.is_empty() || !workload.is_alone_in(&removal.documents) {
+        if removal.slots.is_empty() || !workload.is_alone_in(&removal.documents) {
             return;
         }
 
         let mut step = Effect::new();
-        for (slot, amount) in &removal.amounts {
+        for slot in &removal.slots {
             let Some(block) = json::resources_path(workload.object, &slot.container) else {
                 return;
             };
             let field = Field { object: workload.position, path: [block, json::key_path(slot.key)].concat().into() };
-            step.insert(field, amount.map(|amount| slot.key.exact(amount)).into());
+            step.insert(field, base.amount(slot).map(|amount| slot.key.exact(amount)).into());
         }
         self.expect_step(subject, snapshot, edits, step);
     }
@@ -213,8 +215,9 @@ impl EditForecast {
         // The cache takes over the copies, and drops them with the predictions.
         let variants = Arc::new(std::mem::replace(&mut self.variants, Variants::of(self.output.clone())));
         for (key, mut effect) in self.predictions.take() {
-            // A step that drops a default is only ever refused.
-            if effect.iter().all(|(field, value)| value.is_null() || whole.get(field) == Some(value)) {
+            // A step that drops a chart's default is only ever refused.
+            let is_dropped = |value: &Value| value.is_null() && self.chart.is_some();
+            if effect.iter().all(|(field, value)| is_dropped(value) || whole.get(field) == Some(value)) {
                 for (field, _) in &respelled {
                     if let Some(value) = Arc::make_mut(&mut effect).get_mut(field).filter(|value| !value.is_null()) {
                         value.clone_from(field.read(&actual));

@@ -1,19 +1,19 @@
 //! What the removal of some lines appears to do. Only a render confirms that.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
 use super::documents::{SourceDocument, collect_documents};
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::manifest::path::Segment;
-use crate::repository::json;
+use crate::repository::json::{self, JsonPath};
 
 pub(super) struct Removal {
     /// The documents that it changes, as they were. An inline patch stands for the document that contains it.
     pub documents: Vec<SourceDocument>,
-    /// What the slots have whose amounts it takes away.
-    pub amounts: BTreeMap<Slot, Option<u64>>,
+    /// The slots whose amounts it takes away.
+    pub slots: Vec<Slot>,
+    /// The merge base sets one of them in the same document, so no lower layer brings that amount back.
+    pub loses_original: bool,
 }
 
 /// A file in the course of a take-out.
@@ -36,15 +36,10 @@ impl Removal {
         originals
             .retain(|one| documents.iter().any(|own| own.name == one.name && own.inline_target == one.inline_target));
 
-        let mut amounts = BTreeMap::new();
-        for Setting { slot, .. } in rejected.iter().filter(|one| mentions(&successors, one) < mentions(&documents, one))
-        {
-            // No lower layer brings back an amount that came from the removed line.
-            let is_from_below =
-                |amount: &u64| mentions(&originals, &Setting { slot: slot.clone(), amount: *amount }) == 0;
-            amounts.insert(slot.clone(), base.amount(slot).filter(is_from_below));
-        }
-        Self { documents, amounts }
+        let removed = rejected.iter().filter(|one| mentions(&successors, one) < mentions(&documents, one));
+        let slots = removed.map(|setting| setting.slot.clone()).collect::<Vec<_>>();
+        let loses_original = base.settings().any(|one| slots.contains(&one.slot) && mentions(&originals, &one) > 0);
+        Self { documents, slots, loses_original }
     }
 }
 
@@ -73,10 +68,17 @@ fn mentions(documents: &[SourceDocument], setting: &Setting) -> usize {
     documents.iter().map(count).sum()
 }
 
-/// A JSON patch has the key in a string, and only the position of the container.
+/// A JSON patch has only the position of the container.
 fn may_be(document: &Value, path: &[Segment], Setting { slot, amount }: &Setting) -> bool {
     let container = json::containers(document).find(|(own, _)| path.starts_with(own));
     json::quantity(slot.key, json::get(document, path)) == Some(*amount)
-        && json::resource_key(path).is_none_or(|key| key == slot.key)
+        && json::resource_key(&patched_path(document, path)).is_none_or(|key| key == slot.key)
         && container.is_none_or(|(_, container)| container["name"] == slot.container.as_str())
+}
+
+/// The path in the object to which a JSON patch writes the scalar at `path`. Any other document has that path itself.
+fn patched_path(document: &Value, path: &[Segment]) -> JsonPath {
+    let [Segment::Index(operation), _, below @ ..] = path else { return path.to_vec() };
+    let pointer = json::string(&document[operation]["path"]);
+    pointer.split('/').map(json::key).chain(below.iter().cloned()).collect()
 }

@@ -119,19 +119,29 @@ impl Remover<'_> {
         let snapshot = Snapshot { edits: &state.edits, ..self.scope.snapshot };
         let current = snapshot.text(file).unwrap_or_default();
 
+        // A removal that appears to lose an amount of the merge base is tried last, because it takes a render of its own.
+        let mut unlikely = Vec::new();
         for text in candidates(&current, base, &is_rejected) {
-            for edits in self.with_text(snapshot, file, text.clone()) {
-                if let Some(forecast) = self.forecast {
-                    let versions = Versions { file, at_merge_base: base, before: &current, after: &text };
-                    let removal = Removal::of(&versions, rejected, &self.take_out.base);
-                    forecast.expect_removal(self.scope.subject, snapshot, &removal, &edits);
-                }
-                if let Some(after) = self.render(edits).filter(|after| self.is_progress(state, after)) {
-                    return Some(after);
-                }
+            let versions = Versions { file, at_merge_base: base, before: &current, after: &text };
+            let removal = Removal::of(&versions, rejected, &self.take_out.base);
+            if removal.loses_original {
+                unlikely.push(text);
+            } else if let Some(after) = self.attempt(state, file, text, Some(&removal)) {
+                return Some(after);
             }
         }
-        None
+        unlikely.into_iter().find_map(|text| self.attempt(state, file, text, None))
+    }
+
+    /// The state in which the file has this text, if that is progress.
+    fn attempt(&self, state: &State, file: &str, text: String, expected: Option<&Removal>) -> Option<State> {
+        let snapshot = Snapshot { edits: &state.edits, ..self.scope.snapshot };
+        self.with_text(snapshot, file, text).into_iter().find_map(|edits| {
+            if let Some((forecast, removal)) = self.forecast.zip(expected) {
+                forecast.expect_removal(self.scope.subject, snapshot, removal, &edits, &self.take_out.base);
+            }
+            self.render(edits).filter(|after| self.is_progress(state, after))
+        })
     }
 
     /// An empty file is deleted, so it also leaves its kustomization.

@@ -127,7 +127,9 @@ mod tests {
         effect.extend(Effect::clone(&cpu_of(2)));
 
         assert_eq!(first.may_differ_at(&variants.with(&Arc::new(effect.clone()))), [2].into());
-        effect.values_mut().for_each(|amount| *amount = json!(3));
+        for amount in effect.values_mut() {
+            *amount = json!(3);
+        }
         assert_eq!(first.may_differ_at(&variants.with(&Arc::new(effect))), [0, 2].into());
         assert_eq!(first.may_differ_at(&others.with(&cpu_of(0))), [0, 1, 2].into());
     }

@@ -171,7 +171,9 @@ fn to_take_out(rejected: &str, change: fn(&str) -> Vec<(String, String)>) -> Wor
         let known = files.entry(file.clone()).or_default();
         *known = if files::is_kustomization(&file) { known.clone() + &text } else { text };
     }
-    files.iter().for_each(|(file, text)| tree.put(file, text));
+    for (file, text) in &files {
+        tree.put(file, text);
+    }
 
     tree.options.take_out = Some(TakeOut {
         rejected: containers(&[("app", rejected)]),
@@ -241,4 +243,23 @@ fn a_patch_for_all_is_not_taken_out_as_that_of_one() {
         files
     });
     assert_eq!(place_all(&tree, true).0, place_all(&tree, false).0);
+}
+
+/// The branch has replaced the request in the JSON patch of `a`, and has added a limit of the same amount.
+#[test]
+#[ignore = "needs kubectl"]
+fn equal_amounts_in_a_json_patch_are_told_apart() {
+    let mut tree = to_take_out("requests.cpu=200m,limits.cpu=200m", |name| match name {
+        "a" => Vec::new(),
+        _ => replaced_and_added(name),
+    });
+    let patch = &inline_patch("a")[0].1;
+    let limit = "    - op: add\n      path: /spec/template/spec/containers/0/resources/limits/cpu\n      value: 200m\n";
+    tree.put("prod/kustomization.yaml", &format!("{PROD}{patch}{limit}"));
+    let base_files = Arc::make_mut(&mut tree.options.take_out.as_mut().unwrap().base_files);
+    base_files.insert("prod/kustomization.yaml".to_owned(), format!("{PROD}{}", patch.replace("200m", "100m")));
+
+    let (results, _) = place_all(&tree, true);
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(results, place_all(&tree, false).0);
 }

@@ -111,6 +111,18 @@ fn the_kustomization_that_lists_the_application_is_a_source_of_its_workload() {
 #[case::patch_of_a_neighbor("resources: [web.yaml, other.yaml]\npatches: [{path: api.yaml}]", false)]
 #[case::patch_for_all("resources: [web.yaml]\npatches: [{path: api.yaml, target: {kind: Deployment}}]", true)]
 #[case::patch_for_it("resources: [web.yaml]\npatches: [{path: api.yaml, target: {name: web}}]", true)]
+#[case::patch_of_a_transformer(
+    "resources: [web.yaml]
+transformers: ['{apiVersion: builtin, kind: PatchTransformer, metadata: {name: t}, path: api.yaml, target: {name: web}}']",
+    true
+)]
+#[case::copy_of_all_containers(
+    "resources: [web.yaml, api.yaml]
+replacements:
+- source: {name: api, fieldPath: spec.template.spec.containers}
+  targets: [{select: {name: web}, fieldPaths: [spec.template.spec.containers]}]",
+    true
+)]
 #[case::source_of_a_replacement(
     "resources: [web.yaml, api.yaml]
 replacements:
@@ -129,7 +141,9 @@ fn only_a_file_that_may_set_its_values_puts_a_workload_in_doubt(#[case] kustomiz
     let base = committed(&tree).read(&query(&tree), None).unwrap();
 
     let files = Edits::from(manifests.map(|(file, text)| (file.to_owned(), text.to_owned())));
-    files.iter().for_each(|(file, text)| tree.put(file, &text.replace("100m", "50m")));
+    for (file, text) in &files {
+        tree.put(file, &text.replace("100m", "50m"));
+    }
     let head = committed(&tree).read(&query(&tree), Some(&base)).unwrap();
     let before = Before { with_resources: files.keys().cloned().collect(), files };
 
