@@ -5,10 +5,10 @@
 #   tests/controllers.sh            fails if the controllers deploy anything else than the record has
 #   tests/controllers.sh --record   writes the record
 #
-# Needs git, jq, kustomize, and the cluster scripts in KAPR_KUBE_DIR.
+# Needs git, jq, kustomize, and tests/external-cluster.
 set -euo pipefail
 fixtures=$(cd "$(dirname "${BASH_SOURCE[0]}")/fixtures/controllers" && pwd)
-cluster=${KAPR_KUBE_DIR:?set it to the directory of the cluster scripts}/cluster
+cluster=$(realpath "$fixtures/../../external-cluster")
 command -v kustomize >/dev/null || { echo "error: Argo CD needs kustomize on the PATH" >&2; exit 1; }
 
 scratch=$(mktemp -d)

@@ -1,6 +1,6 @@
 """Empties a node with a dozen ordinary workloads, by `kubectl drain` and by `evict --surge=preferred`, and compares.
 
-`tests/e2e.sh drain` runs it, with the binary as its argument, on a cluster of four simulated nodes.
+`.ci/clusters drain` runs it, with the binary as its argument, on a cluster of four simulated nodes.
 """
 
 import json

@@ -1,4 +1,4 @@
-# Sourced by tests/e2e.sh and tests/e2e-context.sh, after they have set `quick` and `more`: the groups of tests, and the image of `job`.
+# Sourced by .ci/clusters and tests/e2e-context.sh, after they have set `quick` and `more`: the groups of tests, and the image of `job`.
 
 # nextest would run the union of that filter and ours.
 if [[ " ${more[*]}" =~ \ (-E|--filter) ]]; then

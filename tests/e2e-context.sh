@@ -74,7 +74,7 @@ need gitops::flux kustomize-controller
 need ^e2e::argo:: rollouts-controller
 if [ -n "${KAPR_TEST_CLUSTER:-}" ]; then
   KAPR_TEST_PROMETHEUS=$(cat "$state/prometheus-url")
-  export KAPR_TEST_PROMETHEUS KAPR_KUBE_DIR=$PWD/tests
+  export KAPR_TEST_PROMETHEUS KAPR_TEST_CLUSTER_SCRIPT=$PWD/tests/cluster
   $quick || build_image "$dir"
 else
   leave_out "need the node or the servers of tests/cluster" \

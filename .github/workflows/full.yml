@@ -1,5 +1,5 @@
-# Runs `.ci/run --full` every night. Its cluster tests need root and the cluster scripts: set the repository variables
-# KAPR_FULL_RUNNER (the label of a runner that has them) and KAPR_KUBE_DIR. Without them, the run warns of what it skipped.
+# Runs `.ci/run --full` every night. Its cluster tests use tests/cluster, which needs root: set the repository variable
+# KAPR_FULL_RUNNER to the label of such a runner. Without it, the run warns of what it skipped.
 # The runs under Wine and qemu (.ci/platforms) need root and micromamba on that runner.
 name: full
 on:
@@ -34,5 +34,3 @@ jobs:
         cargo fetch --locked
         .ci/run --full | tee "$RUNNER_TEMP/ci.log"
         tail -1 "$RUNNER_TEMP/ci.log" | sed -n 's/.*SKIPPED/::warning::skipped/p'
-      env:
-        KAPR_KUBE_DIR: ${{ vars.KAPR_KUBE_DIR }}

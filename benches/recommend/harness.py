@@ -107,10 +107,10 @@ class Prometheus:
 
 
 def prometheus_binary() -> str:
-    """That of the cluster scripts, or without them the one on the PATH."""
-    scripts = os.environ.get("KAPR_KUBE_DIR")
-    if scripts:
-        return subprocess.check_output([f"{scripts}/cluster", "unpack", "prometheus"], text=True).strip() + "/prometheus"
+    """That of the external cluster, or without it the one on the PATH."""
+    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../tests/external-cluster")
+    if subprocess.call([script, "exists"]) == 0:
+        return subprocess.check_output([script, "unpack", "prometheus"], text=True).strip() + "/prometheus"
     return shutil.which("prometheus") or sys.exit("prometheus is not on the PATH: install tests/environment.yaml, as in CONTRIBUTING.md")
 
 

@@ -111,7 +111,7 @@ def create_service() -> None:
 
 @contextlib.contextmanager
 def prometheus(pods: list[dict[str, str]]) -> Iterator[None]:
-    unpack = [f"{required_env('KAPR_KUBE_DIR')}/cluster", "unpack", "prometheus"]
+    unpack = [str(pathlib.Path(__file__).resolve().parents[2] / "tests/external-cluster"), "unpack", "prometheus"]
     binary = subprocess.check_output(unpack, text=True).strip() + "/prometheus"
     job = {"job_name": "pods", "scrape_interval": "5s", "static_configs": [{"targets": [f"127.0.0.1:{start_exporter(pods)}"]}]}
     with tempfile.TemporaryDirectory() as folder:

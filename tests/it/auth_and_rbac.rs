@@ -14,7 +14,7 @@ use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::json;
 
 fn kubeconfig() -> PathBuf {
-    std::env::var_os("KAPR_TEST_KUBECONFIG").expect("tests/e2e.sh sets KAPR_TEST_KUBECONFIG").into()
+    std::env::var_os("KAPR_TEST_KUBECONFIG").expect("tests/cluster sets KAPR_TEST_KUBECONFIG").into()
 }
 
 async fn connect(kubeconfig: &std::path::Path, change: impl FnOnce(&mut ConnectOptions)) -> Connection {
@@ -24,7 +24,7 @@ async fn connect(kubeconfig: &std::path::Path, change: impl FnOnce(&mut ConnectO
 }
 
 #[tokio::test]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 async fn the_server_authenticates_and_impersonates() {
     let kubeconfig = kubeconfig();
     let connection = connect(&kubeconfig, |_| ()).await;
@@ -87,7 +87,7 @@ async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
 }
 
 #[tokio::test]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
     let kubeconfig = kubeconfig();
     let cluster_admin = connect(&kubeconfig, |_| ()).await;

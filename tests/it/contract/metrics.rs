@@ -38,7 +38,7 @@ fn prometheus(cluster: &Cluster) -> Prometheus {
 }
 
 fn real_url() -> String {
-    std::env::var("KAPR_TEST_PROMETHEUS").expect("tests/e2e.sh sets KAPR_TEST_PROMETHEUS")
+    std::env::var("KAPR_TEST_PROMETHEUS").expect("tests/cluster sets KAPR_TEST_PROMETHEUS")
 }
 
 /// A pod named as if it belonged to the StatefulSet `work`, with these limits. A real container runs `script`; the

@@ -20,7 +20,7 @@ macro_rules! contract {
         $($($(contract!(@case $module $case $sandbox $real);)+)+)+
     };
     (@case $module:ident $case:ident [$($sandbox:ident),*] [$($real:ident),*]) => {
-        #[expect(non_snake_case, reason = "tests/e2e.sh selects tests by the version in their name")]
+        #[expect(non_snake_case, reason = "tests/e2e-context.sh selects tests by the version in their name")]
         mod $case {
             mod sandbox {
                 $(#[tokio::test(start_paused = true)]
@@ -31,7 +31,7 @@ macro_rules! contract {
             }
             mod real {
                 $(#[tokio::test]
-                #[ignore = "needs a cluster: tests/e2e.sh"]
+                #[ignore = "needs a cluster: tests/cluster test"]
                 async fn $real() {
                     let (version, case) = (kapr::sandbox::Version::$real, crate::contract::$module::$case);
                     crate::contract::cluster::on_real(version, stringify!($case), case).await;

@@ -87,7 +87,7 @@ fn number(value: &Value) -> f64 {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_lowered_limit_fails_and_is_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "lowered");
     start(&ns, &busy_deployment(3, "400m"), 3, BASELINE_SECONDS);
@@ -151,7 +151,7 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "raised");
     start(&ns, &busy_deployment(2, "20m"), 2, BASELINE_SECONDS);
@@ -166,7 +166,7 @@ fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "throttled");
     // Throttling is far above the threshold both before and after this harmless change.
@@ -183,7 +183,7 @@ fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] ver
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "unlimited");
     start(&ns, &deployment("web", 2), 2, WARMUP_SECONDS);
@@ -198,7 +198,7 @@ fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] vers
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "short");
     start(&ns, &busy_deployment(1, "400m"), 1, WARMUP_SECONDS);
@@ -215,7 +215,7 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "threshold");
     start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
@@ -242,7 +242,7 @@ enum KillPoint {
 const MAX_REACTION_SECONDS: f64 = 15.0;
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn resume_after_a_kill_repeats_no_wait(
     #[values(KillPoint::Pause, KillPoint::SettleGate, KillPoint::BetweenMeasurements)] kill_point: KillPoint,
     #[values(V1_38)] version: Version,
@@ -317,7 +317,7 @@ fn start_relay(ns: &TestNamespace) -> String {
 #[rstest]
 #[case::proxy("proxy", "relay")]
 #[case::port_forward("port-forward", "web")]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn prometheus_is_reached_through_the_api_server(
     #[case] via: &str,
     #[case] port: &str,

@@ -37,7 +37,7 @@ impl Drop for Controller {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_argo_rollout_is_adopted_but_not_resized_during_an_update(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "argo");
     let _controller = Controller::start(&ns);

@@ -25,7 +25,7 @@ fn wait_deferred(running: &mut Running) -> String {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "freed");
     ns.start(&deployment("web", 1), 1);
@@ -45,7 +45,7 @@ fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Ve
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "deferred");
     ns.start(&deployment("web", 2), 2);
@@ -64,7 +64,7 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn deferred_for_too_long_can_be_skipped(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "skip");
     ns.start(&deployment("web", 2), 2);
@@ -81,7 +81,7 @@ fn deferred_for_too_long_can_be_skipped(#[values(V1_38, V1_34)] version: Version
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "rollback");
     let mut app = container("app");
@@ -101,7 +101,7 @@ fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] 
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_memory_limit_below_usage_fails_with_the_kubelets_message(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "memory");
     let mut app = script("app", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; exec sleep 100000");

@@ -52,7 +52,7 @@ impl TestNamespace {
     pub fn open(version: Version, subject: &str) -> Self {
         static NEXT_ID: AtomicU32 = AtomicU32::new(0);
         let Some(dir) = std::env::var_os(version.variable()).map(PathBuf::from) else {
-            panic!("{} is not set: run tests/e2e.sh", version.variable());
+            panic!("{} is not set: run `tests/cluster test`", version.variable());
         };
         let kubectl = std::fs::read_to_string(dir.join("kubectl-dir"))
             .map_or_else(|_| PathBuf::from("kubectl"), |folder| PathBuf::from(folder.trim()).join("kubectl"));
@@ -75,12 +75,15 @@ impl TestNamespace {
         ns
     }
 
-    /// Runs the `cluster` script in `KAPR_KUBE_DIR` on this cluster, with arguments such as `["stop", "etcd"]`.
+    /// Runs the script that has started this cluster, with arguments such as `["stop", "etcd"]`.
     pub fn run_cluster_script(&self, args: &[&str]) {
-        let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
-        let mut command = Command::new(PathBuf::from(folder).join("cluster"));
+        let mut command = Command::new(Self::cluster_script());
         let output = command.args(args).arg("--dir").arg(&self.dir).output().unwrap();
         assert!(output.status.success(), "cluster {args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    pub fn cluster_script() -> String {
+        std::env::var("KAPR_TEST_CLUSTER_SCRIPT").expect("tests/cluster sets KAPR_TEST_CLUSTER_SCRIPT")
     }
 
     /// The cluster's state directory.

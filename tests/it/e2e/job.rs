@@ -31,11 +31,11 @@ fn recommendation(name: &str) -> Value {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_job_resumes_after_a_pod_deletion_and_rolls_back_the_failing_workload(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
-        panic!("KAPR_E2E_IMAGE is not set: run tests/e2e.sh, which builds the image archive");
+        panic!("KAPR_E2E_IMAGE is not set: run `tests/cluster test`, which builds the image archive");
     };
     ns.run_cluster_script(&["load", image.to_str().unwrap()]);
     let slow = ns.start(&gated("slow", "until [ -e /tmp/go ]; do sleep 1; done"), 1).remove(0).name;

@@ -69,7 +69,7 @@ fn assert_validated(ns: &TestNamespace, name: &str, had_work_left: bool) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn killed_at_random_moments_and_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "kills");
     let ns = Arc::new(ns);
@@ -123,7 +123,7 @@ fn finish_adoption(ns: &TestNamespace, workload: &str) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "adopted");
     let ns = Arc::new(ns);

@@ -35,7 +35,7 @@ fn assert_values(label: &str, object: &str) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "export");
     ns.start(&web(), 1);
@@ -73,7 +73,7 @@ fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_printed_ssa_command_never_removes_a_value(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "export-ssa");
     let histories: [(&str, &[&str], &str); 4] = [
@@ -130,7 +130,7 @@ fn autoscaler() -> Value {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn follow_starts_a_new_run_when_the_vpa_recommendation_changes(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "vpa");
     ns.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);

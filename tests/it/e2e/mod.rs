@@ -1,6 +1,6 @@
 //! End-to-end tests of the binary on real clusters. They assert on kubectl's view, the process output and the record.
 //!
-//! `tests/e2e.sh` starts the clusters and sets `KAPR_E2E_138`, `KAPR_E2E_137` or `KAPR_E2E_134` to their directories.
+//! `tests/e2e-context.sh` sets `KAPR_E2E_138`, `KAPR_E2E_137` and `KAPR_E2E_134` to the directory of the cluster.
 //! Each test declares its versions with `#[values(V1_38, …)]`, which adds them to its name. The newest is enough unless
 //! the API server, kubelet or a controller differs between versions; then add the oldest. 1.37 runs the contract suite,
 //! one rollout of each kind, and the tests that need its add-ons or its lack of eviction controllers.

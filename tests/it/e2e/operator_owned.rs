@@ -8,7 +8,7 @@ use super::workloads::deployment;
 use super::{TestNamespace, wait_for};
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_refusal_names_the_owning_custom_resource(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "owner");
     let schema = json!({"openAPIV3Schema": {"type": "object"}});

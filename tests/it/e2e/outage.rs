@@ -44,7 +44,7 @@ fn assert_validated(ns: &TestNamespace, running: Running) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_run_waits_out_an_api_server_or_etcd_outage(
     #[values("kube-apiserver", "etcd")] component: &str,
     #[values(V1_38)] version: Version,
@@ -65,7 +65,7 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "kubelet");
     ns.start(&deployment("web", 4), 4);
@@ -85,7 +85,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "prometheus");
     let mut app = script("app", cpu_load::LIGHT);
@@ -137,7 +137,7 @@ fn drain(ns: &TestNamespace) -> Cordoned<'_> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_run_continues_if_a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "drained");
     ns.start(&deployment("web", 3), 3);
@@ -153,7 +153,7 @@ fn the_run_continues_if_a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_run_ends_if_a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "cordoned");
     ns.start(&deployment("web", 3), 3);

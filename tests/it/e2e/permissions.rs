@@ -50,7 +50,7 @@ fn wait_allowed(ns: &TestNamespace, user: &str, can_i_args: &[&str]) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "rbac-doc");
     ns.start(&deployment("web", 3), 3);
@@ -88,7 +88,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn check_prints_the_grant_that_the_built_in_roles_lack(
     #[values(V1_38)] version: Version,
     #[values("edit", "admin")] role: &str,
@@ -120,7 +120,7 @@ fn check_prints_the_grant_that_the_built_in_roles_lack(
 #[case::lease("leases", &["patch", "leases"])]
 #[case::workload("deployments", &["get", "deployments"])]
 #[case::binding("", &["list", "pods"])]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_revoked_permission_stops_the_run(
     #[values(V1_38)] version: Version,
     #[case] resource: &str,

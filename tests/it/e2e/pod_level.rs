@@ -24,7 +24,7 @@ fn assert_pod_level(ns: &TestNamespace, expected: &Value) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "pod");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));
@@ -42,7 +42,7 @@ fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] ver
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "pod");
     let pod_level = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
@@ -66,7 +66,7 @@ fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Ver
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn pod_level_resources_are_refused_on_1_34(#[values(V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "pod");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));

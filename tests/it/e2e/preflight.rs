@@ -21,7 +21,7 @@ fn assert_untouched(ns: &TestNamespace, name: &str) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "fractions");
     let resources = json!({"requests": {"cpu": CPU, "memory": "33554432250m"}, "limits": {"memory": "67108864500m"}});
@@ -38,7 +38,7 @@ fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version)
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "quota");
     ns.start(&deployment("web", 5), 5);
@@ -52,7 +52,7 @@ fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_increase_waits_for_the_quota_that_a_decrease_frees(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "freed-quota");
     let documents = [("grows", "30m"), ("shrinks", "10m")].map(|(name, cpu)| {
@@ -106,7 +106,7 @@ spec: {{policyName: {name}}}
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "alter");
     ns.start(&deployment("web", 3), 3);
@@ -127,7 +127,7 @@ fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "loop");
     let app = script("app", r#"[ "$(hostname)" = web-2 ] && exit 1; exec sleep 100000"#);
@@ -149,7 +149,7 @@ fn a_pod_in_a_crash_loop_is_named(#[values(V1_38)] version: Version) {
 
 /// The 1.38 scheduler preempts pods without a PDB first, and violates a PDB if that is not enough.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "preempt");
     let class = &ns.namespace;

@@ -33,7 +33,7 @@ fn krr_scan(ns: &TestNamespace, name: &str, request: f64) -> Value {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "limits");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
@@ -64,7 +64,7 @@ fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Versi
 
 /// The HPA scales on the request, so the recommended request is skipped.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_request_that_an_hpa_scales_on_is_skipped(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "scaled");
     ns.start(&deployment("web", 2), 2);
@@ -117,7 +117,7 @@ spec: {{policyName: {name}}}
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "mesh");
     ns.try_kubectl(&["apply", "-f", "-"], &injector(&ns)).unwrap();
@@ -147,7 +147,7 @@ fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version
 
 /// Flux is simulated by a server-side apply with its field manager.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "flux");
     let mut manifest = deployment("web", 1);

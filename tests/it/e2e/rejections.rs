@@ -13,7 +13,7 @@ use super::workloads::{CPU, MEMORY, deployment};
 const HUGE: &str = "app=requests.cpu=500";
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "huge");
     ns.start(&deployment("web", 3), 3);
@@ -47,7 +47,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_infeasible_superseding_run_restores_every_pod(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "second");
     ns.start(&deployment("web", 4), 4);
@@ -66,7 +66,7 @@ fn an_infeasible_superseding_run_restores_every_pod(#[values(V1_38)] version: Ve
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_added_limit_needs_allow_one_way_and_cannot_be_rolled_back(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "oneway");
     ns.start(&deployment("web", 2), 2);
@@ -88,7 +88,7 @@ fn an_added_limit_needs_allow_one_way_and_cannot_be_rolled_back(#[values(V1_38)]
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "qos");
     ns.start(&deployment("web", 1), 1);
@@ -98,7 +98,7 @@ fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_request_below_the_limit_range_minimum_is_refused(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "ranges");
     ns.start(&deployment("web", 2), 2);
@@ -112,7 +112,7 @@ fn a_request_below_the_limit_range_minimum_is_refused(#[values(V1_38)] version: 
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "defaults");
     ns.start(&deployment("web", 2), 2);
@@ -127,7 +127,7 @@ fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_edit_role_lacks_the_resize_permission(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "rbac");
     ns.start(&deployment("web", 2), 2);

@@ -47,7 +47,7 @@ fn responder_activations(events: &[Value]) -> Vec<(String, String)> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "respond");
     start_web(&ns, 3);
@@ -74,7 +74,7 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
 
 /// A new process with the same responder name continues the task.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "takeover");
     start_web(&ns, 1);

@@ -9,7 +9,7 @@ use super::workloads::{container, workload};
 
 /// The limit at startup is derived from real `managedFields` and start times.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn max_ram_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "heap");
     ns.apply(&json!({

@@ -8,7 +8,7 @@ use super::Version::{self, V1_34, V1_38};
 use super::workloads::{script, workload};
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_trial_pod_detects_a_limit_that_breaks_startup(#[values(V1_38)] version: Version) {
     assert_startup_check("Deployment", "pod", version);
 }
@@ -16,7 +16,7 @@ fn a_trial_pod_detects_a_limit_that_breaks_startup(#[values(V1_38)] version: Ver
 /// Runs on 1.34 because a resize cannot raise the memory limit of a crash-looping pod there. The rollback succeeds only
 /// if kapr deletes the failed replacement pod.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_replacement_detects_a_limit_that_breaks_startup(#[values(V1_34)] version: Version) {
     assert_startup_check("StatefulSet", "replace", version);
 }

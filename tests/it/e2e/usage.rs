@@ -161,7 +161,7 @@ pub(super) async fn read(url: &str, targets: &[UsageTarget], now: Timestamp) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 async fn usage_history_matches_the_known_week() {
     let folder = tempfile::tempdir().unwrap();
     // Align to the hour, so that query steps always fall on the same minutes.

@@ -70,7 +70,7 @@ fn openmetrics_text(start: i64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 async fn starts_split_series_recent_usage_and_oom_kills_are_told_apart() {
     let (folder, span) = (tempfile::tempdir().unwrap(), Duration::from_hours(48));
     let now = Timestamp::from_second(Timestamp::now().as_second() / 3600 * 3600).unwrap();

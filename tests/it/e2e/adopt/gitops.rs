@@ -143,13 +143,13 @@ fn is_synced(ns: &TestNamespace, tool: Tool, commit: &str) -> bool {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn argo_cd_replaces_no_pod(#[values(V1_37)] version: Version) {
     sync_replaces_no_pod(version, Tool::ArgoCd);
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
     sync_replaces_no_pod(version, Tool::Flux);
 }
@@ -178,7 +178,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
     assert!(committed.stderr.contains("merge the pull request"), "{committed:?}");
     assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "the first commit, and one per workload");
     clone.git(&["push", "-qu", "origin", "resize"]);
-    let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
+    let script = TestNamespace::cluster_script();
     let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
     adopt(&ns, &["sh", "-c", merge, &script, path, ns.cluster_dir()]);
     wait_for_sync("the sync of the validated values");
@@ -207,7 +207,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_helm_upgrade_that_waits_replaces_no_pod(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "helm");
     let chart = tempfile::tempdir().unwrap();

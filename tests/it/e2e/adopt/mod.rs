@@ -54,7 +54,7 @@ impl Workload<'_> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_template_is_adopted_and_rolled_back(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38, V1_34)] version: Version,
@@ -101,7 +101,7 @@ fn a_template_is_adopted_and_rolled_back(
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_later_apply_may_change_the_strategy(
     #[values("StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_37)] version: Version,
@@ -119,7 +119,7 @@ fn a_later_apply_may_change_the_strategy(
 
 /// The Deployment controller prefers the oldest ReplicaSet with a matching template.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "same-template");
     let manifest = deployment("web", 2);
@@ -136,7 +136,7 @@ fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38,
 
 /// Pods created from the old template during the hold are resized too.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "held");
     let manifest = deployment("web", 2);
@@ -160,7 +160,7 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Versio
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "release");
     let manifest = deployment("web", 2);

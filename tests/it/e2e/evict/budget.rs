@@ -18,7 +18,7 @@ fn budget(min_available: usize) -> serde_json::Value {
 
 /// The blocking PDB is reported, and the eviction succeeds once the PDB is deleted.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "budget");
     let pods = ns.start(&deployment("web", 2), 2);
@@ -37,7 +37,7 @@ fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {
 
 /// Fails if kapr uses kube's `Api::evict`, which drops the dry-run option and so deletes the pod.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "dry");
     let pods = ns.start(&deployment("web", 2), 2);

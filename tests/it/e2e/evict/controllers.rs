@@ -81,7 +81,7 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
 
 /// Compares labels, owners, status and field ownership.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "controllers");
     let controllers = Controllers::start(&ns);
@@ -96,7 +96,7 @@ fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
 
 /// If the controllers start while kapr drives, kapr switches to request mode.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_controllers_take_over(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "handover");
     ns.start_pod(&pod("web", &[RESPONDER_A, RESPONDER_B]));
@@ -113,7 +113,7 @@ fn the_controllers_take_over(#[values(V1_37)] version: Version) {
 
 /// The PDB that blocks the controllers' evictor is reported in request mode too.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "explained");
     let pods = ns.start(&deployment("web", 1), 1);

@@ -21,7 +21,7 @@ use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint,
 const CRASH_POINTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "crashes");
     let names = CRASH_POINTS.map(|write| format!("web-{write}"));

@@ -20,7 +20,7 @@ pub fn rejected_writes(log: &str) -> Vec<String> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn responders_run_in_order_before_the_evictor(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "driven");
     ns.start_pod(&pod("web", &[RESPONDER_A, RESPONDER_B]));
@@ -54,7 +54,7 @@ fn responders_run_in_order_before_the_evictor(#[values(V1_37)] version: Version)
 
 /// On 1.37, auto mode drives at once instead of waiting for controllers.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "auto");
     ns.start_pod(&pod("web", &[]));
@@ -64,7 +64,7 @@ fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_interrupt_withdraws_the_eviction_request(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "withdrawn");
     ns.start_pod(&pod("web", &[RESPONDER_A]));
@@ -84,7 +84,7 @@ fn an_interrupt_withdraws_the_eviction_request(#[values(V1_37)] version: Version
 
 /// A StatefulSet's replacement pod reuses the name and must not be evicted. The next eviction waits until it is ready.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_replacement_with_the_same_name_is_not_evicted(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "successor");
     let before = ns.start(&workload("StatefulSet", "db", 2, vec![container("app")]), 2);

@@ -18,7 +18,7 @@ const PERSIST_ON_TEMPLATE_CHANGE: &str = "--persist=AdmissionOnNextPodTemplateCh
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "admin");
     ns.start(&deployment("web", 1), 1);
@@ -61,7 +61,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn values_whose_surge_pod_exceeds_the_quota_get_a_warning(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "quota");
     ns.start(&deployment("web", 1), 1);
@@ -81,7 +81,7 @@ fn values_whose_surge_pod_exceeds_the_quota_get_a_warning(#[values(V1_38)] versi
 /// The API server limits the cost of CEL expressions, and a policy over the limit silently has no effect. The template
 /// here has 32 containers with 1,000 environment variables each.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "cost");
     let env = (0..1000).map(|n| json!({"name": format!("NAME_{n}"), "value": format!("value{n}")})).collect::<Vec<_>>();

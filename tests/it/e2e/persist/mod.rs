@@ -111,7 +111,7 @@ fn manifest(kind: &str) -> Value {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn what_each_write_does_to_the_template(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
@@ -237,7 +237,7 @@ fn policies(ns: &TestNamespace) -> Vec<String> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn new_pods_get_the_values_before_the_template_has_them(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
@@ -273,7 +273,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_new_run_clears_the_pending_policy_and_rollback_restores_pod_values(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "rerun");
     ns.start(&deployment("web", 2), 2);
@@ -319,7 +319,7 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_pod_values(#[values
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "persist");
     ns.start(&deployment("web", 1), 1);
@@ -332,7 +332,7 @@ fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] versi
 
 /// A run removes a pending policy, and its rollback restores it unchanged.
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "persist-again");
     ns.start(&deployment("web", 2), 2);

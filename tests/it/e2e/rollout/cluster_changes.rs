@@ -11,7 +11,7 @@ use crate::e2e::{TestNamespace, wait_for};
 const SET: &str = "app=requests.cpu=25m";
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_pod_that_another_client_resized_is_left_alone(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "foreign");
     ns.start(&deployment("web", 3), 3);
@@ -39,7 +39,7 @@ fn a_pod_that_another_client_resized_is_left_alone(#[values(V1_38)] version: Ver
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn scaled_up_pods_are_resized(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "scaled");
     ns.start(&deployment("web", 2), 2);
@@ -52,7 +52,7 @@ fn scaled_up_pods_are_resized(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_deleted_selected_pod_gets_a_substitute(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "replaced");
     ns.start(&deployment("web", 4), 4);
@@ -65,7 +65,7 @@ fn a_deleted_selected_pod_gets_a_substitute(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "deleted");
     ns.start(&deployment("web", 2), 2);
@@ -78,7 +78,7 @@ fn a_workload_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn orphaned_pods_are_restored(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "orphans");
     ns.start(&deployment("web", 3), 3);
@@ -92,7 +92,7 @@ fn orphaned_pods_are_restored(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_namespace_that_is_deleted_ends_the_run(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "namespace");
     ns.start(&deployment("web", 2), 2);

@@ -62,7 +62,7 @@ fn timed_rollout(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_rollout_succeeds_when_one_request_in_ten_fails(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "faults");
     create_service_account(&ns);
@@ -121,7 +121,7 @@ fn write_kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
 #[rstest]
 #[case::rotated(true)]
 #[case::not_rotated(false)]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_token_is_revoked_during_a_run(#[case] is_rotated: bool, #[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "token");
     ns.start(&deployment("web", 3), 3);

@@ -53,7 +53,7 @@ fn wait_until(running: &mut Running, step: usize, kill_point: KillPoint) {
 #[case::first(0, KillPoint::Selecting)]
 #[case::second(1, KillPoint::Resizing)]
 #[case::third(2, KillPoint::Pausing)]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] kill_point: KillPoint, #[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "killed");
     ns.start(&deployment("web", 4), 4);
@@ -76,7 +76,7 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] kill_point: KillPoi
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "rollback");
     // Restarting pods are restored one at a time, which leaves time for the kill.
@@ -100,7 +100,7 @@ fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
 #[rstest]
 #[case::sigint("INT", 130)]
 #[case::sigterm("TERM", 143)]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "signal");
     ns.start(&deployment("web", 4), 4);
@@ -123,7 +123,7 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn timed_out_and_run_again(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "timeout");
     ns.start(&deployment("web", 4), 4);

@@ -11,7 +11,7 @@ use crate::e2e::workloads::{CPU, MEMORY, container, workload};
 #[case::stateful_set("StatefulSet", 3)]
 #[case::daemon_set("DaemonSet", 1)]
 #[case::replica_set("ReplicaSet", 3)]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, &kind.to_lowercase());
     ns.start(&workload(kind, "web", pods, vec![container("app")]), pods);
@@ -26,7 +26,7 @@ fn every_kind(#[case] kind: &str, #[case] pods: usize, #[values(V1_38, V1_37, V1
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_partial_recommendation_for_a_pod_with_a_sidecar(#[values(V1_38, V1_37, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "sidecar");
     let mut manifest = workload("Deployment", "web", 2, vec![container("app"), container("log")]);

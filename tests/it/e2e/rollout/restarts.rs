@@ -45,7 +45,7 @@ impl Watch {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn pods_restart_once_each_and_one_at_a_time(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
@@ -75,7 +75,7 @@ fn fragile() -> Value {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_crash_after_the_resize_restart_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "crash");
     ns.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
@@ -89,7 +89,7 @@ fn a_crash_after_the_resize_restart_fails_the_step(#[values(V1_38, V1_34)] versi
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_crash_without_a_resize_policy_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "crash");
     // Crashes when a trigger file appears. It removes the file, which outlives the container, so it crashes only once.

@@ -12,7 +12,7 @@ use crate::e2e::Version::{self, V1_38};
 use crate::e2e::workloads::{CPU, deployment};
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn eleven_pods_are_resized_in_steps_of_2_3_and_11(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "steps");
     let pods = ns.start(&deployment("web", 11), 11);
@@ -46,7 +46,7 @@ fn eleven_pods_are_resized_in_steps_of_2_3_and_11(#[values(V1_38)] version: Vers
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "selection");
     ns.start(&deployment("web", 5), 5);
@@ -75,7 +75,7 @@ fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn plan_and_dry_run_change_nothing(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "plan");
     ns.start(&deployment("web", 3), 3);

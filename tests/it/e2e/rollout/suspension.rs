@@ -18,7 +18,7 @@ fn resized_by(pod: &Pod) -> BTreeSet<String> {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_suspended_process_changes_nothing_after_a_takeover(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "suspended");
     ns.start(&deployment("web", 6), 6);

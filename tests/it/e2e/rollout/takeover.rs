@@ -11,7 +11,7 @@ const FIRST: &str = "app=requests.cpu=25m";
 const SECOND: &str = "app=requests.cpu=30m";
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "two");
     ns.start(&deployment("web", 3), 3);
@@ -35,7 +35,7 @@ fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version:
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn a_supersede_request_stops_the_holder(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "supersede");
     ns.start(&deployment("web", 4), 4);
@@ -60,7 +60,7 @@ fn a_supersede_request_stops_the_holder(#[values(V1_38)] version: Version) {
 }
 
 #[rstest]
-#[ignore = "needs a cluster: tests/e2e.sh"]
+#[ignore = "needs a cluster: tests/cluster test"]
 fn an_abort_leaves_the_pods_as_they_are(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "abort");
     ns.start(&deployment("web", 4), 4);
