@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, start_cluster};
-use crate::process::{Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
+use crate::world::process::{Launch, WallClock};
 
 const FULL_SEEDS: u64 = 80;
 const INCONCLUSIVE: u8 = 11;
@@ -244,7 +244,7 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
 
 #[test]
 fn missing_or_partial_data_never_passes() {
-    let seeds = crate::seeds("ANALYSIS_SEEDS", FULL_SEEDS);
+    let seeds = crate::effort::seeds(FULL_SEEDS);
     let is_full = seeds == (1..1 + FULL_SEEDS);
     let mut situations = BTreeSet::new();
     for seed in seeds {

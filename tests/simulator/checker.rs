@@ -14,10 +14,10 @@ use crate::environment::initial_resources;
 use crate::invariants::{Invariant, Violation, contains};
 use crate::persistence::Workload;
 use crate::pod::{Pod, difference, is_preempted, parse_pod};
-use crate::process::ACTOR_PREFIX;
 use crate::record::Run;
 use crate::scenario::{Action, PodFault, Scenario};
 use crate::startup::{StartupState, is_trial_pod, memory_limit};
+use crate::world::process::ACTOR_PREFIX;
 
 /// kapr may still act on a state this old.
 pub const OBSERVATION_LAG: Duration = Duration::from_secs(3);

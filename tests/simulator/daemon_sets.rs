@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::command_line::text;
 use crate::environment::NAMESPACE;
-use crate::shop::Shop;
 use crate::simulation::paused_runtime;
+use crate::world::Shop;
 
 const OLD: &str = "200m";
 const NEW: &str = "100m";
@@ -337,7 +337,7 @@ async fn simulate(seed: u64) {
 
 #[test]
 fn every_deploy_reaches_the_pods_whatever_happens_during_an_adoption() {
-    for seed in crate::seeds("DAEMON_SET_SEEDS", 80) {
+    for seed in crate::effort::seeds(80) {
         paused_runtime().block_on(Box::pin(simulate(seed)));
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::command_line::text;
 use crate::environment::{NAMESPACE, sandbox_config};
-use crate::shop::{Shop, deployment, on_paused_clock};
+use crate::world::{Shop, deployment, on_paused_clock};
 
 fn pod_names(shop: &Shop) -> Vec<String> {
     shop.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| text(&pod["metadata"]["name"]).to_owned()).collect()

@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, sandbox_config};
-use crate::process::{ACTOR_PREFIX, Launch, WallClock};
 use crate::simulation::paused_runtime;
+use crate::world::process::{ACTOR_PREFIX, Launch, WallClock};
 
 const REPLICAS: usize = 3;
 const WAIT: Duration = Duration::from_mins(10);
@@ -194,7 +194,7 @@ async fn simulate(seed: u64) {
 
 #[test]
 fn evictions_keep_the_pods_of_every_owner_available() {
-    for seed in crate::seeds("EVICTION_SEEDS", 70) {
+    for seed in crate::effort::seeds(70) {
         paused_runtime().block_on(Box::pin(simulate(seed)));
     }
 }

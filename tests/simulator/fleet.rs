@@ -12,9 +12,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::command_line::{items, recommendation, text};
 use crate::environment::{NAMESPACE, initial_resources, start_cluster};
-use crate::process::{Launch, WallClock};
 use crate::record::unread_appends;
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
+use crate::world::process::{Launch, WallClock};
 
 const FULL_SEEDS: u64 = 40;
 const CHANGE: &str = "app=requests.cpu=250m";
@@ -233,7 +233,7 @@ async fn simulate(scenario: &Arc<FleetScenario>) -> String {
 
 #[test]
 fn fleets_respect_waves_and_the_failure_budget() {
-    let seeds = crate::seeds("FLEET_SEEDS", FULL_SEEDS);
+    let seeds = crate::effort::seeds(FULL_SEEDS);
     let is_full = seeds == (1..1 + FULL_SEEDS);
     let situations = seeds.map(|seed| {
         crate::simulation::paused_runtime().block_on(Box::pin(simulate(&Arc::new(FleetScenario::of(seed)))))

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::environment::{NAMESPACE, monitored_sandbox};
-use crate::process::{Launch, Output, WallClock};
+use crate::world::process::{Launch, Output, WallClock};
 
 const QUICK: &str = "--steps 100% --pause 0s --min-ready 0s --yes";
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment, on_paused_clock};
+use crate::world::{Shop, deployment, on_paused_clock};
 
 async fn shop_with_web() -> Shop {
     let shop = Shop::empty(SandboxConfig::default()).await;

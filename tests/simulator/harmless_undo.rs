@@ -8,8 +8,7 @@ use kapr::sandbox::SeededRng;
 use tokio::time::{Instant, sleep};
 
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, on_paused_clock};
-use crate::world::World;
+use crate::world::{Shop, World, on_paused_clock};
 
 const FULL_SEEDS: u64 = 100;
 const AT_ONCE: &str = "--steps 100% --pause 0s --yes";
@@ -103,7 +102,7 @@ async fn undo(rng: &mut SeededRng) {
 
 #[test]
 fn every_undo_restores_the_pods() {
-    for seed in crate::seeds("SEEDS", FULL_SEEDS) {
+    for seed in crate::effort::seeds(FULL_SEEDS) {
         println!("SEED={seed}");
         on_paused_clock(undo(&mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
     }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::environment::NAMESPACE;
-use crate::process::Process;
-use crate::shop::{Shop, deployment};
+use crate::world::process::Process;
+use crate::world::{Shop, deployment};
 
 const WORKLOADS: usize = 9;
 

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::command_line::{recommendation, text};
 use crate::environment::{NAMESPACE, START, monitored_sandbox};
-use crate::process::{Launch, SIGTERM, WallClock};
+use crate::world::process::{Launch, SIGTERM, WallClock};
 
 const PAGE: &str = include_str!("../../docs/reference/json.md");
 

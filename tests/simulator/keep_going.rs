@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment};
+use crate::world::{Shop, deployment};
 
 const ROLLOUT: &str = "rollout -l app --requests=cpu=10m --pause 0s --min-ready 2s --resize-timeout 30s --yes";
 

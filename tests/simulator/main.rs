@@ -11,6 +11,8 @@ mod checker;
 #[cfg(test)]
 mod command_line;
 #[cfg(test)]
+mod commands;
+#[cfg(test)]
 mod daemon_sets;
 #[cfg(test)]
 mod detection;
@@ -68,8 +70,6 @@ mod pools;
 #[cfg(test)]
 mod probe;
 #[cfg(test)]
-mod process;
-#[cfg(test)]
 mod recommend;
 #[cfg(test)]
 mod record;
@@ -77,6 +77,8 @@ mod record;
 mod remedies;
 #[cfg(test)]
 mod restores;
+#[cfg(test)]
+mod runs;
 #[cfg(test)]
 mod scenario;
 #[cfg(test)]
@@ -87,8 +89,6 @@ mod sequence;
 mod shared_cluster;
 #[cfg(test)]
 mod shared_prometheus;
-#[cfg(test)]
-mod shop;
 #[cfg(test)]
 mod shrink;
 #[cfg(test)]
@@ -107,25 +107,6 @@ mod verdict;
 mod world;
 
 #[cfg(test)]
-fn env_number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
-
-/// The seeds to run: only `SEED` if it is set, otherwise a range from `FIRST_SEED`. The environment variable named
-/// `count_variable` sets its length.
-#[cfg(test)]
-fn seeds(count_variable: &str, full_count: u64) -> std::ops::Range<u64> {
-    let (first, count) = match env_number("SEED") {
-        Some(seed) => (seed, 1),
-        None => (
-            env_number("FIRST_SEED").unwrap_or(1),
-            env_number(count_variable).unwrap_or(effort::seed_count(full_count)),
-        ),
-    };
-    first..first + count
-}
-
-#[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::{Path, PathBuf};
@@ -134,8 +115,7 @@ mod tests {
 
     use crate::case::Case;
     use crate::detection::on_all_cores;
-    use crate::effort::seed_count;
-    use crate::env_number;
+    use crate::effort::{env_number, seeds};
     use crate::invariants::Invariant;
     use crate::months::Months;
     use crate::shrink::{format_trace, shrink};
@@ -276,8 +256,9 @@ mod tests {
             assert!(verdict.violations.is_empty(), "{:#?}", verdict.violations);
             return;
         }
-        let (first, count) =
-            (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(seed_count(full_seeds)));
+        let seeds = seeds(full_seeds);
+        let first = seeds.start;
+        let count = seeds.end - first;
         let started = std::time::Instant::now();
         let Summary { failing_seeds, coverage } = evaluate_all(case_of, first, count);
         let elapsed = started.elapsed();
@@ -341,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_seed_is_deterministic() {
-        for seed in 1..=seed_count(10) {
+        for seed in seeds(10) {
             let scenario = Case::of(seed);
             assert_eq!(evaluate(&scenario), evaluate(&scenario), "seed {seed}");
         }

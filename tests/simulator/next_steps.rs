@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::command_line::text;
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment, on_paused_clock};
+use crate::world::{Shop, deployment, on_paused_clock};
 
 const MAX_STEPS: usize = 12;
 

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::command_line::text;
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment};
+use crate::world::{Shop, deployment};
 
 const OLD_LIMIT: &str = "64Mi";
 

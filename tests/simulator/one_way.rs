@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::environment::{NAMESPACE, START};
-use crate::process::{Launch, WallClock};
+use crate::world::process::{Launch, WallClock};
 
 #[rstest]
 #[case::burstable("100Mi", "200Mi", "100Mi")]

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment};
+use crate::world::{Shop, deployment};
 
 /// A workload for each finding, and two healthy ones.
 async fn first_hour() -> Shop {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::environment::{NAMESPACE, monitored_nodes};
-use crate::process::{Launch, Output, WallClock};
+use crate::world::process::{Launch, Output, WallClock};
 
 struct Cluster {
     sandbox: Sandbox,

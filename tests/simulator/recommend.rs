@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::command_line::recommendation;
 use crate::environment::{NAMESPACE, monitored_sandbox};
-use crate::process::{Launch, WallClock};
+use crate::world::process::{Launch, WallClock};
 
 const REQUESTS: &str = r#"{"requests": {"cpu": "2", "memory": "1Gi"}}"#;
 

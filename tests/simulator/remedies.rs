@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::command_line::text;
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment};
+use crate::world::{Shop, deployment};
 
 const STATUS: &str = "status deployment/web";
 const PODS: &str = "/api/v1/namespaces/shop/pods";

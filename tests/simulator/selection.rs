@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::command_line::{recommendation, text};
-use crate::process::SIGTERM;
-use crate::shop::{Shop, deployment};
+use crate::world::process::SIGTERM;
+use crate::world::{Shop, deployment};
 
 pub const FAST: &str = "--steps 100% --pause 0s --min-ready 0s --yes";
 const EVERY_WORKLOAD: &str = "pay/api pay/web shop/api shop/web";

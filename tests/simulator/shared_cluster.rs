@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::command_line::{items, recommendation, text};
 use crate::selection::FAST;
-use crate::shop::Shop;
+use crate::world::Shop;
 
 const BOTH: &str = "pay/deployment/web shop/deployment/web";
 const MANUAL: &str = "--steps 50%,100% --pause manual --min-ready 0s --yes";

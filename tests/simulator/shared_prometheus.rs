@@ -8,9 +8,9 @@ use kapr::sandbox::{Fault, PROMETHEUS_SERVICE, Phase, Sandbox};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::environment::{NAMESPACE, start_cluster};
-use crate::process::{EventHook, Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 use crate::simulation::paused_runtime;
+use crate::world::process::{EventHook, Launch, WallClock};
 
 const WORKLOADS: usize = 10;
 

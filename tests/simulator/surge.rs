@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::command_line::{items, text};
 use crate::effort::write_stride;
 use crate::environment::{NAMESPACE, START};
-use crate::process::{Launch, Process, WallClock};
+use crate::world::process::{Launch, Process, WallClock};
 
 const EVICT: &str = "evict deployment/web --surge --yes";
 const WEB: &str = "/apis/apps/v1/namespaces/shop/deployments/web";

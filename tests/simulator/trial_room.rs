@@ -8,8 +8,8 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::environment::sandbox_config;
-use crate::process::{Launch, WallClock};
 use crate::simulation::paused_runtime;
+use crate::world::process::{Launch, WallClock};
 
 const WORKLOADS: usize = 6;
 

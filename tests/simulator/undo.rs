@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::command_line::{items, text};
 use crate::environment::NAMESPACE;
-use crate::shop::{Shop, deployment};
+use crate::world::{Shop, deployment};
 
 const CUT_CPU: &str = "rollout deployment/web --requests cpu=100m --persist=adopt --yes";
 const ROLL_BACK: &str = "rollback deployment/web --yes";

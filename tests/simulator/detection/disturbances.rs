@@ -55,11 +55,13 @@ fn ends_well(truth: Truth, finished: &Finished) -> bool {
 }
 
 #[test]
-#[ignore = "takes minutes of every core for each seed in KAPR_SEEDS"]
+#[ignore = "takes minutes of every core for each seed"]
 fn disturbances_rarely_change_how_a_run_ends() {
     let mut recordings = Recording::load_all();
     recordings.retain(|recording| !is_fresh(recording));
-    let seeds = std::env::var("KAPR_SEEDS").unwrap_or_else(|_| "1".to_owned());
+    // Here, `SEED` may also be a list, or `burst`.
+    let numbered = || crate::effort::seeds_or(1..2).map(|seed| seed.to_string()).collect::<Vec<_>>().join(",");
+    let seeds = std::env::var("SEED").unwrap_or_else(|_| numbered());
     let cases = seeds.split(',').flat_map(|seed| named_cases(&recordings, seed)).collect::<Vec<_>>();
     let results = on_all_cores(&cases, |case| case.run.finish());
 

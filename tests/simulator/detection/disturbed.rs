@@ -12,8 +12,8 @@ use super::playback::{Conditions, Labels, PERIODS, Requests, TICK_MS, Track, is_
 use super::recording::{Pod, Recording};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, monitored_nodes};
-use crate::process::{Launch, WallClock};
 use crate::simulation::paused_runtime;
+use crate::world::process::{Launch, WallClock};
 
 const TICK: Duration = Duration::from_millis(TICK_MS.unsigned_abs());
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use super::recording::{Pod, Recording};
 use crate::command_line::text;
 use crate::environment::{NAMESPACE, monitored_sandbox};
-use crate::process::{Launch, WallClock};
+use crate::world::process::{Launch, WallClock};
 
 /// How long the pods run before the recording starts.
 const POD_AGE_MS: i64 = 60_000;

@@ -9,8 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::Cluster;
 use crate::command_line::{items, text};
 use crate::environment::NAMESPACE;
-use crate::shop::Shop;
-use crate::world::World;
+use crate::world::{Shop, World};
 
 const LIFE: Duration = Duration::from_secs(25);
 

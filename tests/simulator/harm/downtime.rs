@@ -15,8 +15,7 @@ use tokio::time::sleep;
 use crate::command_line::{items, text};
 use crate::environment::NAMESPACE;
 use crate::record::unread_appends;
-use crate::shop::{Shop, on_paused_clock};
-use crate::world::{World, values_of};
+use crate::world::{Shop, World, on_paused_clock, values_of};
 
 const FULL_SEEDS: u64 = 80;
 const OLD_VALUES: &str = "requests.cpu=300m,requests.memory=128Mi,limits.cpu=500m,limits.memory=256Mi";
@@ -171,7 +170,7 @@ async fn raise(shop: &Shop, situation: &Situation, delay: Duration) {
 
 #[test]
 fn no_more_pods_are_down_than_the_step_covers() {
-    for seed in crate::seeds("SEEDS", FULL_SEEDS) {
+    for seed in crate::effort::seeds(FULL_SEEDS) {
         println!("SEED={seed}");
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let situation = Situation::draw(rng);

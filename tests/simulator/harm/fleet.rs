@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::Cluster;
 use crate::command_line::recommendation;
 use crate::environment::NAMESPACE;
-use crate::process::{Launch, Output};
+use crate::world::process::{Launch, Output};
 
 /// Workloads with a harmless recommendation each.
 struct Namespace {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, monitored_sandbox};
-use crate::process::{Launch, Output, WallClock};
+use crate::world::process::{Launch, Output, WallClock};
 
 /// Throttles the pods, which need 200m, in 40 % of their periods. That is harmful but not severe.
 const HARMFUL: &str = "rollout deployment/web --set limits.cpu=120m --verify --yes";

@@ -1,7 +1,7 @@
 //! Dangerous decreases: one search for each row of the table of responses in docs/reference/runs.md.
 //!
 //! A seed draws the workload, the command and the moment at which someone else acts, including the prompt. The oracles
-//! read only the exit code, the cluster and the record. `HAZARD_SEEDS` sets the number of seeds for each row.
+//! read only the exit code, the cluster and the record.
 
 mod harmless;
 mod world;
@@ -13,7 +13,7 @@ use kapr::sandbox::SeededRng;
 
 use self::world::{Event, HIGH, HOTFIX, LOW, Moment, Shape, World};
 use crate::environment::NAMESPACE;
-use crate::shop::on_paused_clock;
+use crate::world::on_paused_clock;
 
 const FULL_SEEDS: u64 = 8;
 /// The canary is alone for the first 70 seconds, and the run ends after 140.
@@ -21,7 +21,7 @@ const CANARY: &str = "--steps 1,100%";
 const AT_ONCE: &str = "--steps 100% --pause 0s --yes";
 
 fn search(row: impl AsyncFn(SeededRng)) {
-    for seed in crate::seeds("HAZARD_SEEDS", FULL_SEEDS) {
+    for seed in crate::effort::seeds(FULL_SEEDS) {
         println!("SEED={seed}");
         on_paused_clock(row(SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15))));
     }

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use crate::command_line::text;
 use crate::environment::{NAMESPACE, START, STRATEGIC_MERGE};
-use crate::process::{Launch, WallClock};
 use crate::record::unread_appends;
+use crate::world::process::{Launch, WallClock};
 
 /// Memory in mebibytes. The heap fits `LOW` until it grows.
 pub const LOW: u64 = 400;

@@ -101,7 +101,7 @@ async fn a_conflicting_branch_starts_over_without_the_value_that_main_has_change
     journey.edit("api.yaml", "cpu: 100m", "cpu: 50m");
     journey.push_all();
     journey.kapr("rollout deploy/api --from git --yes", 0).await;
-    let head = journey.quiet_git("rev-parse --short=7 HEAD");
+    let head = journey.shop.git("rev-parse --short=7 HEAD");
     let head = head.trim();
 
     journey.git("switch main");

@@ -1,31 +1,17 @@
 //! The git repository of a journey.
 
-use std::process::Command;
-
 use regex::{Captures, Regex};
 use serde_json::Value;
 
 use super::cluster::{CPU, deployment, web};
 use super::journey::Journey;
 use crate::command_line::text;
-use crate::months::GIT_SETTINGS;
+use crate::world::World;
 
 impl Journey {
     /// The manifests are also on the pushed branch `main`.
     pub async fn in_clone(manifests: &[String]) -> Self {
-        let journey = Self::start(manifests).await;
-        journey.quiet_git("init --initial-branch=main");
-        journey.configure_git();
-        for line in [
-            "add --all",
-            "commit -m Begin",
-            "init --bare ../remote.git",
-            "remote add origin ../remote.git",
-            "push origin main",
-        ] {
-            journey.quiet_git(line);
-        }
-        journey
+        Self::of(manifests.iter().fold(World::new().repository(), |world, manifest| world.manifest(manifest))).await
     }
 
     /// The pushed branch `resize` lowers the CPU request of `web` to 50m, and leaves `api` alone.
@@ -36,49 +22,29 @@ impl Journey {
         journey
     }
 
-    fn configure_git(&self) {
-        self.write(".git/config", &(self.read(".git/config") + GIT_SETTINGS));
-        self.write(".git/info/exclude", "shop.yaml\n");
-    }
-
     /// Continues in a new clone of the remote.
     pub fn clone_again(&mut self, flags: &str) {
         self.record(&format!("$ git clone {flags} REMOTE second && cd second"));
-        let remote = self.directory.with_file_name("remote.git");
-        self.quiet_git(&format!("clone {flags} 'file://{}' ../second", remote.display()));
-        self.directory.set_file_name("second");
-        self.configure_git();
+        self.shop.clone_again(flags);
     }
 
     pub fn git(&mut self, line: &str) {
-        self.quiet_git(line);
+        self.shop.git(line);
         self.record(&format!("$ git {line}"));
     }
 
     pub fn show_last_commit(&mut self) {
         let line = "log -1 --format=%B";
-        self.record(&format!("$ git {line}\n{}", self.quiet_git(line)));
-    }
-
-    pub fn quiet_git(&self, line: &str) -> String {
-        let mut git = Command::new("git");
-        git.current_dir(&self.directory).args(shlex::split(line).unwrap());
-        let output = git.env("GIT_COMMITTER_DATE", format!("{} +0000", self.clock.now().as_second())).output().unwrap();
-        assert!(output.status.success(), "git {line}: {output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        self.record(&format!("$ git {line}\n{}", self.shop.git(line)));
     }
 
     pub fn edit(&mut self, file: &str, from: &str, to: &str) {
-        let old = self.read(file);
-        assert!(old.contains(from), "{file} lacks {from}");
-        self.write(file, &old.replace(from, to));
+        self.shop.edit(file, from, to);
         self.note(&format!("{file}: {from:?} becomes {to:?}"));
     }
 
     pub fn push_all(&mut self) {
-        for line in ["add --all", "commit -m Edit", "push origin HEAD"] {
-            self.quiet_git(line);
-        }
+        self.shop.push_all();
         self.record("$ git commit && git push");
     }
 
@@ -89,7 +55,7 @@ impl Journey {
     }
 
     pub fn committed_cpu(&self, workload: &str) -> String {
-        let manifest = serde_saphyr::from_str::<Value>(&self.quiet_git(&format!("show HEAD:{workload}.yaml"))).unwrap();
+        let manifest = serde_saphyr::from_str::<Value>(&self.shop.git(&format!("show HEAD:{workload}.yaml"))).unwrap();
         text(manifest["spec"]["template"].pointer(CPU).unwrap()).to_owned()
     }
 
@@ -99,8 +65,7 @@ impl Journey {
             return transcript.to_owned();
         }
 
-        let commits =
-            self.quiet_git("rev-list --all --reflog") + &self.quiet_git("-C ../clone rev-list --all --reflog");
+        let commits = self.shop.git("rev-list --all --reflog") + &self.shop.git("-C ../clone rev-list --all --reflog");
         let hexadecimal = Regex::new(r"\b[0-9a-f]{7,}\b").unwrap();
         let masked = hexadecimal.replace_all(transcript, |word: &Captures<'_>| {
             let is_commit = commits.lines().any(|commit| commit.starts_with(&word[0]));

@@ -12,15 +12,15 @@ async fn an_undo_starts_in_a_clone_that_is_behind() {
     journey.kapr("rollout -f shop.yaml --persist=adopt --yes", 0).await;
     journey.push_edit("100m", "50m");
     journey.note("This clone has not seen that push.");
-    journey.quiet_git("reset --hard HEAD~");
-    journey.quiet_git("update-ref refs/remotes/origin/main HEAD");
+    journey.shop.git("reset --hard HEAD~");
+    journey.shop.git("update-ref refs/remotes/origin/main HEAD");
     journey.kapr("rollback deploy/web --yes", 0).await;
 
-    let refs = journey.quiet_git("for-each-ref");
+    let refs = journey.shop.git("for-each-ref");
     journey.kapr("commit --yes", 7).await;
     journey.kapr("commit deploy/web --yes", 7).await;
     journey.kapr("commit -f shop.yaml --yes", 7).await;
-    assert_eq!(journey.quiet_git("for-each-ref"), refs);
+    assert_eq!(journey.shop.git("for-each-ref"), refs);
     journey.git("fetch");
     journey.kapr("commit --offline --yes", 7).await;
 
@@ -43,7 +43,7 @@ async fn a_promotion_is_read_at_its_tag() {
     journey.note("The Application in owner.yaml deploys prod/ at the tag v1.0.");
     journey.write("owner.yaml", &format!("{header}spec: {{source: {{path: prod, targetRevision: v1.0}}}}\n"));
     journey.write("prod/web.yaml", &journey.read("web.yaml"));
-    journey.quiet_git("rm web.yaml");
+    journey.shop.git("rm web.yaml");
     journey.push_all();
     journey.git("tag v1.0");
     journey.edit("prod/web.yaml", "100m", "50m");

@@ -1,9 +1,5 @@
 //! The workloads of the journeys, what others do to them, and their state.
 
-use std::collections::BTreeSet;
-use std::fmt::Write as _;
-use std::time::Duration;
-
 use serde_json::Value;
 
 use super::journey::Journey;
@@ -49,11 +45,6 @@ pub fn with_pod_annotations(manifest: &str, annotations: &str) -> String {
 }
 
 impl Journey {
-    /// Lets the controllers finish. Every journey has `start_paused = true`, so this only advances the clock.
-    pub async fn settle(&self) {
-        tokio::time::sleep(Duration::from_mins(2)).await;
-    }
-
     pub async fn apply(&mut self, event: &str, manifests: &str) {
         self.note(event);
         self.sandbox.apply_yaml(manifests).await.unwrap();
@@ -73,17 +64,7 @@ impl Journey {
     /// Writes `shop.yaml`, from entries such as `web requests.cpu=50m`.
     pub fn recommend(&mut self, entries: &[&str]) {
         self.note(&format!("shop.yaml has: {}", entries.join(", ")));
-        let mut file = String::new();
-        for entry in entries {
-            let [name, list, resource, amount] = entry.split([' ', '.', '=']).collect::<Vec<_>>()[..] else {
-                panic!("{entry}")
-            };
-            let container = format!("{{name: app, {list}: {{{resource}: {amount}}}}}");
-            file += "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nmetadata: {namespace: shop}\n";
-            writeln!(file, "spec: {{workload: {{kind: Deployment, name: {name}}}, containers: [{container}]}}")
-                .unwrap();
-        }
-        self.write("shop.yaml", &file);
+        self.shop.recommend(entries);
     }
 
     /// A field of each pod of the workload, sorted.
@@ -101,19 +82,6 @@ impl Journey {
 
     pub fn template(&self, deployment: &str, pointer: &str) -> String {
         field(&self.sandbox.view().get("deployments", NAMESPACE, deployment).unwrap()["spec"]["template"], pointer)
-    }
-
-    pub fn pod_uids(&self) -> BTreeSet<String> {
-        self.sandbox.view().list("pods", NAMESPACE).iter().map(|pod| field(pod, "/metadata/uid")).collect()
-    }
-
-    /// Asserts that no pod was resized, and that there is no record or lease.
-    #[track_caller]
-    pub fn assert_untouched(&self) {
-        let view = self.sandbox.view();
-        assert!(!self.sandbox.requests().iter().any(|request| request.is_write() && request.path.ends_with("/resize")));
-        assert!(view.list("configmaps", NAMESPACE).is_empty());
-        assert!(view.list("leases", NAMESPACE).is_empty());
     }
 }
 

@@ -2,81 +2,55 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kapr::cli::environment::Stream;
-use kapr::sandbox::{Sandbox, SandboxConfig};
-use serde_json::{Value, json};
-use tempfile::TempDir;
+use kapr::sandbox::SandboxConfig;
+use serde_json::Value;
 
 use crate::command_line::text;
-use crate::environment::{NAMESPACE, START};
-use crate::process::{Launch, Output, Process, Program, WallClock};
+use crate::world::process::{Output, Process, Program};
+use crate::world::{Shop, World};
 
 const MAX_PROMPTS: usize = 10;
 
+/// A [`Shop`] at a terminal. Its own methods also write to the transcript.
 pub struct Journey {
-    pub clock: WallClock,
-    /// The cluster of the current context, `live`.
-    pub sandbox: Sandbox,
-    /// That of the context `staging`. It is the same cluster, unless the journey replaces it.
-    pub staging: Sandbox,
-    /// The working directory.
-    pub directory: PathBuf,
-    pub variables: BTreeMap<String, String>,
-    home: TempDir,
+    pub shop: Shop,
     transcript: String,
-    processes: usize,
     /// How often the command of an `adopt` has run.
     deploys: Arc<AtomicUsize>,
 }
 
+impl Deref for Journey {
+    type Target = Shop;
+
+    fn deref(&self) -> &Shop {
+        &self.shop
+    }
+}
+
+impl DerefMut for Journey {
+    fn deref_mut(&mut self) -> &mut Shop {
+        &mut self.shop
+    }
+}
+
 impl Journey {
-    /// Applies each manifest, and saves it as `NAME.yaml`.
+    pub async fn of(world: World) -> Self {
+        let mut shop = world.start().await;
+        shop.variables.extend([("USER", "ana"), ("TERM", "dumb")].map(|(name, value)| (name.into(), value.into())));
+        Self { shop, transcript: String::new(), deploys: Arc::default() }
+    }
+
     pub async fn start(manifests: &[String]) -> Self {
         Self::on(SandboxConfig::default(), manifests).await
     }
 
     pub async fn on(config: SandboxConfig, manifests: &[String]) -> Self {
-        let clock = WallClock::new();
-        let sandbox = Sandbox::start(SandboxConfig { start_time: START.parse().ok(), ..config }).await;
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
-
-        let home = tempfile::tempdir().unwrap();
-        let directory = home.path().canonicalize().unwrap().join("clone");
-        std::fs::create_dir(&directory).unwrap();
-        let staging = sandbox.clone();
-        let variables = [("USER", "ana"), ("TERM", "dumb")].map(|(name, value)| (name.into(), value.into())).into();
-        let journey = Self {
-            clock,
-            sandbox,
-            staging,
-            directory,
-            variables,
-            home,
-            transcript: String::new(),
-            processes: 0,
-            deploys: Arc::default(),
-        };
-
-        for manifest in manifests {
-            let objects = journey.sandbox.apply_yaml(manifest).await.unwrap();
-            journey.write(&format!("{}.yaml", text(&objects[0]["metadata"]["name"])), manifest);
-        }
-        journey.settle().await;
-        journey
-    }
-
-    pub fn write(&self, file: &str, content: &str) {
-        let path = self.directory.join(file);
-        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-        std::fs::write(path, content).unwrap();
-    }
-
-    pub fn read(&self, file: &str) -> String {
-        std::fs::read_to_string(self.directory.join(file)).unwrap()
+        Self::of(manifests.iter().fold(World::on(config), |world, manifest| world.manifest(manifest))).await
     }
 
     pub fn note(&mut self, event: &str) {
@@ -125,13 +99,8 @@ impl Journey {
 
     /// Starts a command that is left out of the transcript.
     pub fn spawn(&mut self, line: &str, answer: &str) -> Process {
-        self.processes += 1;
-        let mut launch = Launch::new(self.processes, &self.clock, &[self.sandbox.clone(), self.staging.clone()]);
-        launch.variables.clone_from(&self.variables);
-        launch.working_directory = Some(self.directory.clone());
+        let mut launch = self.launch().answering(&answer.repeat(MAX_PROMPTS));
         launch.program = line.split_once(" -- ").map(|(_, command)| self.program(command));
-        launch.terminals = vec![Stream::Stdin, Stream::Stdout, Stream::Stderr];
-        launch.stdin = answer.repeat(MAX_PROMPTS);
 
         let mut words = shlex::split(line).unwrap();
         if let [.., operator, file] = &words[..]

@@ -17,13 +17,13 @@ async fn validated_branch() -> Journey {
 impl Journey {
     /// Pushes a commit that the clone then knows nothing about.
     fn edit_on_forge(&mut self, branch: &str, file: &str, from: &str, to: &str) {
-        let known = self.quiet_git(&format!("rev-parse origin/{branch}"));
-        self.quiet_git(&format!("switch --detach origin/{branch}"));
+        let known = self.shop.git(&format!("rev-parse origin/{branch}"));
+        self.shop.git(&format!("switch --detach origin/{branch}"));
         self.edit(file, from, to);
-        self.quiet_git("commit --all -m Edit");
-        self.quiet_git(&format!("push origin HEAD:{branch}"));
-        self.quiet_git(&format!("update-ref refs/remotes/origin/{branch} {known}"));
-        self.quiet_git("switch resize");
+        self.shop.git("commit --all -m Edit");
+        self.shop.git(&format!("push origin HEAD:{branch}"));
+        self.shop.git(&format!("update-ref refs/remotes/origin/{branch} {known}"));
+        self.shop.git("switch resize");
     }
 }
 
@@ -31,10 +31,10 @@ impl Journey {
 async fn a_value_that_was_changed_on_the_forge_is_not_merged() {
     let mut journey = validated_branch().await;
     journey.edit_on_forge("resize", "web.yaml", "cpu: 50m", "cpu: 5m");
-    let refs = journey.quiet_git("for-each-ref");
+    let refs = journey.shop.git("for-each-ref");
 
     journey.kapr(&format!("{ADOPT} ./deploy"), 7).await;
-    assert_eq!((journey.deploys(), journey.quiet_git("for-each-ref")), (0, refs));
+    assert_eq!((journey.deploys(), journey.shop.git("for-each-ref")), (0, refs));
     assert_snapshot!(journey.transcript());
 }
 

@@ -1,4 +1,4 @@
-//! `plan` announces what `rollout` does. `PLAN_SEEDS` sets the number of selections that the search draws.
+//! `plan` announces what `rollout` does.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::cluster::{CPU, RESOURCES, deployment};
 use super::journey::Journey;
 use crate::command_line::text;
-use crate::shop::on_paused_clock;
+use crate::world::on_paused_clock;
 
 const FULL_SEEDS: u64 = 60;
 const USAGE_ERROR: u8 = 2;
@@ -120,7 +120,7 @@ fn resized(journey: &Journey) -> BTreeSet<String> {
 
 #[test]
 fn a_plan_announces_the_workloads_that_the_rollout_starts() {
-    for seed in crate::seeds("PLAN_SEEDS", FULL_SEEDS) {
+    for seed in crate::effort::seeds(FULL_SEEDS) {
         on_paused_clock(compare_plan_with_rollout(seed));
     }
 }

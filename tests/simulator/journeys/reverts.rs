@@ -34,26 +34,26 @@ async fn with_pull_request(meanwhile: Meanwhile) -> Journey {
         Meanwhile::Hotfix => journey.edit("db.yaml", "memory: 128Mi", "memory: 1Gi"),
         Meanwhile::Proposal => {
             journey.propose("other", &["db requests.cpu=80m"]).await;
-            journey.quiet_git("merge --no-ff --no-edit other");
+            journey.shop.git("merge --no-ff --no-edit other");
         }
     }
-    journey.quiet_git("commit --all --allow-empty -m Meanwhile");
-    journey.quiet_git("push origin main");
+    journey.shop.git("commit --all --allow-empty -m Meanwhile");
+    journey.shop.git("push origin main");
     journey
 }
 
 impl Journey {
     async fn propose(&mut self, branch: &str, entries: &[&str]) {
-        self.quiet_git(&format!("switch -c {branch}"));
+        self.shop.git(&format!("switch -c {branch}"));
         self.recommend(entries);
         self.json("commit -f shop.yaml --yes").await;
-        self.quiet_git("push origin HEAD");
-        self.quiet_git("switch main");
+        self.shop.git("push origin HEAD");
+        self.shop.git("switch main");
     }
 
     fn update_branch(&self, flags: &str) {
         for line in ["switch resize", &format!("merge {flags} main"), "push origin resize", "switch main"] {
-            self.quiet_git(line);
+            self.shop.git(line);
         }
     }
 
@@ -69,19 +69,19 @@ impl Journey {
             Method::Rebase | Method::FastForward => &["merge --ff-only resize"],
         };
         for line in lines.iter().chain(&["push origin main"]) {
-            self.quiet_git(line);
+            self.shop.git(line);
         }
 
-        let ends_with_merge = self.quiet_git("log -1 --format=%P").contains(' ');
+        let ends_with_merge = self.shop.git("log -1 --format=%P").contains(' ');
         if ends_with_merge || method == Method::Squash {
             return self.head();
         }
-        let commits = self.quiet_git(&format!("rev-list --reverse {before}..main"));
+        let commits = self.shop.git(&format!("rev-list --reverse {before}..main"));
         format!("{}^..{}", commits.lines().next().unwrap(), self.head())
     }
 
     fn head(&self) -> String {
-        self.quiet_git("rev-parse HEAD").trim().to_owned()
+        self.shop.git("rev-parse HEAD").trim().to_owned()
     }
 
     fn start_undo(&mut self) {
@@ -91,7 +91,7 @@ impl Journey {
 
     /// Whether the checkout has the files of that commit.
     fn has_files_of(&self, commit: &str) -> bool {
-        self.quiet_git(&format!("diff {commit} HEAD")).is_empty()
+        self.shop.git(&format!("diff {commit} HEAD")).is_empty()
     }
 }
 
@@ -139,11 +139,11 @@ async fn rollback_and_revert_print_one_recipe_for_an_updated_branch() {
 async fn rollback_leaves_out_a_hotfix_that_its_clone_has_seen_only_in_an_update() {
     let mut journey = with_pull_request(Meanwhile::Nothing).await;
     journey.edit("db.yaml", "memory: 128Mi", "memory: 1Gi");
-    journey.quiet_git("commit --all -m Hotfix");
+    journey.shop.git("commit --all -m Hotfix");
     let without_pull_request = journey.head();
     journey.update_branch("--no-edit");
     journey.merge_branch(Method::FastForward, true);
-    journey.quiet_git("switch resize");
+    journey.shop.git("switch resize");
 
     let rollback = journey.kapr("rollback --from git", 0).await;
     journey.git("switch --no-track -c undo origin/main");
@@ -196,13 +196,13 @@ async fn an_update_with_a_subject_of_its_own_is_refused_with_both_ranges() {
 #[tokio::test(start_paused = true)]
 async fn a_handwritten_branch_is_reverted_although_main_has_received_a_proposal(#[case] flags: &str, #[case] code: u8) {
     let mut journey = with_pull_request(Meanwhile::Nothing).await;
-    journey.quiet_git("switch -c by-hand");
+    journey.shop.git("switch -c by-hand");
     journey.edit("db.yaml", "cpu: 100m", "cpu: 70m");
     journey.push_all();
-    journey.quiet_git("switch main");
+    journey.shop.git("switch main");
     journey.merge_branch(Method::Merge, false);
-    journey.quiet_git(&format!("merge --no-ff {flags} by-hand"));
-    journey.quiet_git("push origin main");
+    journey.shop.git(&format!("merge --no-ff {flags} by-hand"));
+    journey.shop.git("push origin main");
     journey.start_undo();
 
     journey.kapr("commit --revert HEAD --yes", code).await;

@@ -292,7 +292,7 @@ async fn judge(seed: u64) -> Vec<String> {
 
 #[test]
 fn a_deploy_changes_nothing_unannounced() {
-    let seeds = crate::seeds("SEEDS", 48);
+    let seeds = crate::effort::seeds(48);
     let violations = seeds.flat_map(|seed| paused_runtime().block_on(Box::pin(judge(seed)))).collect::<Vec<_>>();
     assert!(violations.is_empty(), "{} scenarios:\n{}", violations.len(), violations.join("\n"));
 }

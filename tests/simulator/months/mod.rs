@@ -28,12 +28,11 @@ use self::review::actions::Action;
 pub use self::steps::Months;
 use self::steps::{NAMES, SLOTS, Step, Verb, quantity};
 pub use self::undo::UNDO_COVERAGE;
-pub use self::world::GIT_SETTINGS;
 use self::world::{HOSTNAME, NODE, OTHER_NAMESPACE, State, World, kind, paused_runtime, reference, set};
 use crate::command_line::{items, recommendation, text};
 use crate::invariants::{Invariant, Violation};
-use crate::process::{ACTOR_PREFIX, Handle, Launch, Output, Program, WallClock};
 use crate::verdict::Verdict;
+use crate::world::process::{ACTOR_PREFIX, Handle, Launch, Output, Program, WallClock};
 
 const PACE: &str = "--steps 100% --pause 0s --min-ready 0s --resize-timeout 10s";
 const HOLD: &str = "--hold-timeout 10s -- sync";

@@ -15,7 +15,8 @@ use super::review::actions::PodEnd;
 use super::steps::{Layout, Months, NAMES, SLOTS};
 use crate::command_line::{items, text};
 use crate::environment::{NAMESPACE, sandbox_config};
-use crate::process::WallClock;
+use crate::world::GIT_SETTINGS;
+use crate::world::process::WallClock;
 
 /// Longer than a rolling update of two pods.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
@@ -32,9 +33,6 @@ pub const NODE_GIBIBYTES: u32 = 64;
 pub const OTHER_NAMESPACE: &str = "billing";
 
 /// For every repository, so that the user's settings do not apply.
-pub const GIT_SETTINGS: &str =
-    "[user]\nname = test\nemail = test@kapr.test\n[commit]\ngpgsign = false\n[maintenance]\nauto = false\n";
-
 /// The quantities of [`SLOTS`].
 pub type Quantities = [String; SLOTS.len()];
 

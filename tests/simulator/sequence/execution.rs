@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use super::cluster::{Cluster, Snapshot};
 use super::steps::{Deploy, Disturbance, NAMES, Trouble, When};
 use crate::command_line::text;
-use crate::process::{CONTEXTS, Launch, Output, Program, SIGTERM};
+use crate::world::process::{CONTEXTS, Launch, Output, Program, SIGTERM};
 
 /// A command that takes longer is stuck. The longest outage and the lease of a killed process take less than half.
 const MAX_DURATION: Duration = Duration::from_mins(10);

@@ -26,9 +26,9 @@ pub use self::steps::Sequence;
 use self::steps::{Command, Disturbance, Fleet, Life, Manager, NAMES, Pace, Rollout, Step, Values, Verb};
 use crate::command_line::{items, parse_change, text};
 use crate::invariants::{Invariant, Violation, contains};
-use crate::process::{CONTEXTS, Launch, Output, WallClock};
 use crate::simulation::paused_runtime;
 use crate::verdict::Verdict;
+use crate::world::process::{CONTEXTS, Launch, Output, WallClock};
 
 /// The pods that a Job starts at most, and the delay before each retry.
 const JOB_ATTEMPTS: usize = 3;

@@ -10,7 +10,7 @@ use super::history::{LastRun, is_validated};
 use super::steps::{Command, Deploy, Fleet, NAMES, Persist, Rollout, SIDECAR, Startup, Trouble, Verb};
 use crate::command_line::{items, parse_change, text};
 use crate::invariants::{Invariant, Violation, contains};
-use crate::process::CONTEXTS;
+use crate::world::process::CONTEXTS;
 
 /// After a signal or its timeout, a command may wait for one request to time out (30 s), and then clean up.
 const STOP_TIME: Duration = Duration::from_secs(45);

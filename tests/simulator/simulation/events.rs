@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::{RESUME_DELAY, Simulation};
 use crate::command_line::Invocation;
 use crate::environment::{CPU_FLOOR, NAMESPACE, STRATEGIC_MERGE, workload_path};
-use crate::process::SIGTERM;
 use crate::scenario::{Action, PodSelector, SUPERSEDING_CHANGE, UserCommand};
+use crate::world::process::SIGTERM;
 
 impl Simulation {
     pub(super) async fn apply(&mut self, action: Action) {

@@ -20,9 +20,9 @@ use crate::environment;
 use crate::faults::FaultInjector;
 use crate::invariants::{Invariant, Violation, check_end, wait_tolerance};
 use crate::probe::Probe;
-use crate::process::{self, Launch, WallClock};
 use crate::record::Run;
 use crate::scenario::{Action, AdoptFlags, Scenario, TimedAction};
+use crate::world::process::{self, Launch, WallClock};
 
 /// A run that has not ended this long after the last event is stuck. The slowest valid run, which skips every pod in
 /// turn, takes 25 minutes.

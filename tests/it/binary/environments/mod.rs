@@ -1,6 +1,6 @@
 //! `commit -f`, and every `commit` that it suggests, in generated repositories with nearly identical environments.
 //!
-//! `ENVIRONMENT_SEEDS` selects a range (`24..120`), or one seed (`7`), whose output is printed even if it passes.
+//! With `SEED`, the output is printed even if it passes.
 
 mod cluster;
 mod hints;
@@ -25,6 +25,7 @@ use self::repository::{URL, yaml};
 use self::scenario::{Feature, Scenario};
 use super::commit::Tree;
 use super::process::TestDir;
+use crate::support::effort::seeds_or;
 
 /// The most hints that the user follows in a row.
 const MAX_HINTS: usize = 2;
@@ -220,9 +221,8 @@ impl Trial {
 }
 
 fn seeds() -> Range<usize> {
-    let Ok(selection) = std::env::var("ENVIRONMENT_SEEDS") else { return 0..24 };
-    let bounds = selection.split("..").map(|bound| bound.parse().unwrap()).collect::<Vec<usize>>();
-    bounds[0]..bounds.get(1).copied().unwrap_or(bounds[0] + 1)
+    let Range { start, end } = seeds_or(0..24);
+    start.try_into().unwrap()..end.try_into().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,5 +241,5 @@ async fn commit_changes_only_the_live_environment() {
             failing_seeds.entry(violation).or_default().push(seed);
         }
     }
-    assert!(failing_seeds.is_empty(), "rerun one of these with ENVIRONMENT_SEEDS=SEED: {failing_seeds:?}");
+    assert!(failing_seeds.is_empty(), "rerun one of these with SEED=N: {failing_seeds:?}");
 }

@@ -9,8 +9,7 @@ use rstest::rstest;
 use super::scenes::Scene;
 use crate::journeys::cluster::web;
 use crate::journeys::journey::Journey;
-use crate::shop::Shop;
-use crate::world::World;
+use crate::world::{Shop, World};
 
 const CRON_JOB: &str = "
 {apiVersion: batch/v1, kind: CronJob, metadata: {name: nightly, namespace: batch}, spec: {schedule: '0 3 * * *', jobTemplate:
@@ -107,7 +106,7 @@ async fn a_revert_keeps_an_increase_unless_it_has_seen_the_pods(#[case] is_forbi
     journey.sandbox.deny(Vec::from_iter(is_forbidden.then(|| DenyRule::new("list", "", "pods", ""))));
 
     journey.kapr("commit --revert HEAD~2..HEAD --yes", 0).await;
-    assert!(journey.quiet_git("show HEAD:web.yaml").contains(&format!("memory: {limit}")));
+    assert!(journey.shop.git("show HEAD:web.yaml").contains(&format!("memory: {limit}")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,8 +13,8 @@ use super::scenes::{ROWS, Row};
 use crate::command_line::items;
 use crate::detection::on_all_cores;
 use crate::effort::is_full;
-use crate::process::Output;
 use crate::simulation::paused_runtime;
+use crate::world::process::Output;
 use crate::world::values_of;
 
 const MARK: &str = "injected";

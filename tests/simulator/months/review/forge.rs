@@ -8,7 +8,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::months::steps::NAMES;
-use crate::months::world::{GIT_SETTINGS, Quantities, World, own_manifest, quantities};
+use crate::months::world::{Quantities, World, own_manifest, quantities};
+use crate::world::GIT_SETTINGS;
 
 const DEPLOYED: &str = "main";
 

@@ -15,7 +15,7 @@ use super::runner::Teams;
 use super::second::Action::Hotfix;
 use super::site::{INITIAL_CPU, NAMESAKE, WEB, Workload};
 use crate::months::undo::snapshot::Key;
-use crate::process::Program;
+use crate::world::process::Program;
 
 /// What `helm install` stores.
 fn release_secret(workload: Workload, template: &str) -> Value {

@@ -56,7 +56,7 @@ fn explore(scenarios: &[Scenario]) -> BTreeSet<&'static str> {
 
 #[test]
 fn a_second_team_neither_blocks_a_merge_nor_is_taken_along() {
-    let seeds = crate::seeds("SEEDS", FULL_SEEDS);
+    let seeds = crate::effort::seeds(FULL_SEEDS);
     let is_full = seeds.contains(&1) && seeds.contains(&FULL_SEEDS);
     let coverage = explore(&seeds.map(Scenario::draw).collect::<Vec<_>>());
     assert!(!is_full || coverage == REQUIRED_COVERAGE.into(), "the seeds reach only {coverage:?}");
@@ -65,7 +65,7 @@ fn a_second_team_neither_blocks_a_merge_nor_is_taken_along() {
 /// A seed that fails here too does not fail because of the second team.
 #[test]
 fn the_loop_works_beside_an_idle_team() {
-    explore(&crate::seeds("SEEDS", 8).map(|seed| Scenario::draw(seed).idle()).collect::<Vec<_>>());
+    explore(&crate::effort::seeds(8).map(|seed| Scenario::draw(seed).idle()).collect::<Vec<_>>());
 }
 
 /// Advances the paused clock.

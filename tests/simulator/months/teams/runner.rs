@@ -12,7 +12,7 @@ use super::site::{FOREIGN, FOREIGN_IN_REPOSITORY, Setup, Site, Workload};
 use crate::months::steps::{Layout, Months};
 use crate::months::undo::snapshot::Key;
 use crate::months::{PACE, Ran, Simulation};
-use crate::process::{ACTOR_PREFIX, Output, Program};
+use crate::world::process::{ACTOR_PREFIX, Output, Program};
 
 /// What happens while a command runs.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::site::{FOREIGN_IN_REPOSITORY, INITIAL_CPU, INITIAL_LIMIT, Site, Workload};
 use crate::months::PACE;
 use crate::months::undo::snapshot::{Amounts, Key};
-use crate::process::{Launch, WallClock};
+use crate::world::process::{Launch, WallClock};
 
 /// Above the numbers of the first team's processes.
 const FIRST_PROCESS: usize = 1000;

@@ -18,8 +18,8 @@ use super::steps::{Months, Step};
 use super::world::reference;
 use super::{Ran, Simulation};
 use crate::invariants::Invariant;
-use crate::process::Program;
 use crate::verdict::Verdict;
+use crate::world::process::Program;
 
 /// What the default seeds must reach.
 pub const UNDO_COVERAGE: &[&str] = &[

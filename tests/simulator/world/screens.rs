@@ -1,26 +1,9 @@
-//! One namespace on a sandbox, and the screens of the commands that a user runs in it.
+//! The screens of commands that run without a working directory, for a snapshot.
 
-use std::future::Future;
+use serde_json::Value;
 
-use kapr::sandbox::{Sandbox, SandboxConfig};
-use serde_json::{Value, json};
-
-use crate::environment::{NAMESPACE, START};
-use crate::process::{CONTEXTS, KUBECONFIG, Launch, Process, WallClock};
-
-pub struct Shop {
-    clock: WallClock,
-    pub sandbox: Sandbox,
-}
-
-/// With one container, `app`.
-pub fn deployment(name: &str, replicas: usize, resources: &Value) -> Value {
-    let container = json!({"name": "app", "image": "x", "resources": resources});
-    let template = json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}});
-    let metadata = json!({"name": name, "namespace": NAMESPACE, "labels": {"app": name}});
-    let spec = json!({"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template});
-    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
-}
+use super::Shop;
+use super::process::{CONTEXTS, KUBECONFIG, Launch, Process};
 
 fn assert_commands_have(text: &str, flags: &str) {
     const VERBS: [&str; 13] = [
@@ -36,13 +19,6 @@ fn assert_commands_have(text: &str, flags: &str) {
 }
 
 impl Shop {
-    pub async fn empty(config: SandboxConfig) -> Self {
-        let clock = WallClock::new();
-        let sandbox = Sandbox::start(SandboxConfig { start_time: START.parse().ok(), ..config }).await;
-        sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
-        Self { clock, sandbox }
-    }
-
     pub fn start(&self, line: &str) -> Process {
         self.start_as(1, line)
     }
@@ -81,10 +57,4 @@ impl Shop {
     pub async fn document(&self, line: &str) -> Value {
         self.start(&format!("{line} -o json")).finish().await.1.document()
     }
-}
-
-/// For a property test, which cannot be asynchronous.
-pub fn on_paused_clock(test: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-    runtime.block_on(Box::pin(test));
 }

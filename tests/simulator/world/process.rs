@@ -15,10 +15,9 @@ use futures::channel::mpsc;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use futures::stream::{BoxStream, StreamExt as _};
 use jiff::{SignedDuration, Timestamp};
-use kapr::cli::environment::{Environment, Stream};
+use kapr::cli::environment::{Environment, ProcessIdentity, Stream};
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::environment::Transport;
-use kapr::engine::ProcessIdentity;
 use kapr::sandbox::Sandbox;
 use serde_json::Value;
 use tower::ServiceExt as _;
@@ -29,6 +28,7 @@ use crate::environment::{NAMESPACE, START};
 pub const ACTOR_PREFIX: &str = "actor-";
 /// The contexts of the kubeconfig. The first is the current one.
 pub const CONTEXTS: [&str; 2] = ["live", "staging"];
+pub const SIGINT: u8 = 2;
 pub const SIGTERM: u8 = 15;
 
 pub const KUBECONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/kubeconfig.yaml");
@@ -98,14 +98,30 @@ impl Launch {
         self.start_words(line.split_whitespace().map(str::to_owned))
     }
 
-    /// Its writes have kapr's own field manager.
+    /// Starts `kubectl kapr LINE` with kapr's own field manager. The line is split as a shell would split it.
+    pub fn spawn(self, line: &str) -> Process {
+        self.start_words(shlex::split(line).unwrap().into_iter())
+    }
+
+    /// The command gets a terminal, and the user types this.
+    pub fn answering(self, input: &str) -> Self {
+        Self { terminals: vec![Stream::Stdin, Stream::Stdout, Stream::Stderr], ..self.reading(input) }
+    }
+
+    /// The command gets this from a pipe.
+    pub fn reading(self, input: &str) -> Self {
+        Self { stdin: input.to_owned(), ..self }
+    }
+
     pub fn start_words(self, words: impl Iterator<Item = String>) -> Process {
+        let words = words.collect::<Vec<_>>();
+        let line = words.join(" ");
         let name = format!("{ACTOR_PREFIX}{}", self.number);
         let words = ["kubectl-kapr", "--progress=quiet"].map(str::to_owned).into_iter().chain(words);
         let state = Arc::new(Mutex::new(State { stdin: Cursor::new(self.stdin.clone()), ..State::default() }));
         let environment = Arc::new(Simulated { name: name.clone(), launch: self, state: state.clone() });
         let work = kapr::commands::run(words.map(OsString::from).collect(), environment);
-        Process { name, handle: Handle(state), work: Box::pin(work) }
+        Process { name, line, handle: Handle(state), work: Box::pin(work) }
     }
 }
 
@@ -142,6 +158,21 @@ impl Output {
     pub fn document(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_default()
     }
+
+    /// Those that a run prints with `-o json`.
+    pub fn events(&self) -> Vec<Value> {
+        serde_json::Deserializer::from_str(&self.stdout).into_iter().map(|event| event.expect(&self.stdout)).collect()
+    }
+
+    pub fn events_of(&self, kind: &str) -> Vec<Value> {
+        self.events().into_iter().filter(|event| event["kind"] == kind).collect()
+    }
+
+    /// The last event of the kind `Result`.
+    #[track_caller]
+    pub fn result(&self) -> Value {
+        self.events_of("Result").pop().unwrap_or_else(|| panic!("no result: {self:#?}"))
+    }
 }
 
 /// Signals a process and reads its output, from anywhere.
@@ -169,7 +200,9 @@ impl Handle {
 
 /// Resolves to the exit code. Dropping it kills the process.
 pub struct Process {
+    /// Also its user agent.
     pub name: String,
+    pub(super) line: String,
     pub handle: Handle,
     work: LocalBoxFuture<'static, u8>,
 }

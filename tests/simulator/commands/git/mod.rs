@@ -1,0 +1,1 @@
+//! Commands that also read or write a repository.

@@ -1,0 +1,4 @@
+//! The ordinary results of each command.
+
+mod cluster;
+mod git;

@@ -1,0 +1,1 @@
+//! Runs that check their values or keep them: the analysis, the startup check, adoption and admission policies.
