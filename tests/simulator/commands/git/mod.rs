@@ -1,7 +1,10 @@
 //! Commands that also read or write a repository.
 
 mod gate;
+mod gitops;
+mod pull_request;
 mod review;
+mod rollback;
 
 use std::sync::Arc;
 
