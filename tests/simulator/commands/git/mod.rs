@@ -1,10 +1,16 @@
 //! Commands that also read or write a repository.
 
+#[cfg(unix)]
+mod checkouts;
+mod commit;
 mod gate;
 mod gitops;
+#[cfg(unix)]
+mod hooks;
 mod pull_request;
 mod review;
 mod rollback;
+mod scale;
 
 use std::sync::Arc;
 

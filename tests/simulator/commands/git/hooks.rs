@@ -1,0 +1,55 @@
+//! `commit` in a repository whose hooks refuse a commit, inspect it, or end git.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use rstest::rstest;
+
+use super::commit::{COMMIT, validated, web};
+use super::{assert_refused, commits, files_of_last_commit, uncommitted};
+use crate::world::Shop;
+
+fn install_hook(shop: &Shop, name: &str, script: &str) {
+    let file = format!(".git/hooks/{name}");
+    shop.write(&file, &format!("#!/bin/sh\n{script}\n"));
+    std::fs::set_permissions(shop.directory.join(file), std::fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_commit_leaves_the_work_tree_unchanged() {
+    let shop = validated(web().file("other.yaml", "a: 1\n")).await;
+    shop.write("other.yaml", "a: 2\n");
+    shop.git("add other.yaml");
+    shop.write("notes.txt", "mine");
+    let old = shop.read("web.yaml");
+    let own_changes = uncommitted(&shop);
+
+    install_hook(&shop, "pre-commit", "echo spoilt >> web.yaml\necho 'no commits on a Friday'\nexit 1");
+    assert_refused(shop.kapr(COMMIT).await, &["git commit failed", "\nno commits on a Friday\n"]);
+    assert_eq!(shop.read("web.yaml"), old);
+    assert_eq!(uncommitted(&shop), own_changes);
+    assert_eq!(commits(&shop), 1);
+
+    // This hook passes only if nothing but the manifest is staged.
+    install_hook(&shop, "pre-commit", "test \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml");
+    shop.kapr(COMMIT).await.succeeds();
+    assert_eq!(shop.read("web.yaml"), old.replace("100m", "150m"));
+    assert_eq!(uncommitted(&shop), own_changes);
+    assert_eq!(files_of_last_commit(&shop), "web.yaml\n");
+
+    let message = shop.git("log -1 --format=%B");
+    let start = "Set resources of deployment/web in shop\n\napp: requests.cpu 100m -> 150m\n";
+    assert!(message.starts_with(start), "{message}");
+}
+
+#[rstest]
+#[case::after_the_index_update("post-commit", "true")]
+#[case::before_the_index_update("reference-transaction", "[ $1 = committed ] && grep -q refs/heads/")]
+#[tokio::test(start_paused = true)]
+async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case] condition: &str) {
+    let shop = validated(web()).await;
+    install_hook(&shop, hook, &format!("if {condition}; then kill -TERM $PPID; fi"));
+
+    shop.kapr(COMMIT).await.succeeds();
+    assert_eq!(commits(&shop), 2);
+    assert_eq!(uncommitted(&shop), "");
+}
