@@ -5,9 +5,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::commit::GIT_ENV;
 use super::process::CommandOutput;
-use super::review::{Team, crashing};
+use super::repository::{GIT_ENV, Team, crashing};
 use crate::support::eventually::eventually;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/ci/right-size.sh");

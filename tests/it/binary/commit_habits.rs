@@ -3,8 +3,8 @@
 use rstest::rstest;
 use serde_json::Value;
 
-use super::commit::{Tree, commit, make_executable, manifest, validated_cluster};
 use super::process::{Cluster, CommandOutput, TestDir};
+use super::repository::{Tree, commit, make_executable, manifest, validated_cluster};
 
 /// A repository with the manifests of `api` and `web`, whose validated CPU request is 150m instead of 100m.
 struct Shop {
@@ -146,7 +146,7 @@ async fn a_base_in_a_submodule_is_rendered_but_not_edited() {
     let run = || {
         let mut command =
             shop.workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=outer", "--strict", "--yes"]);
-        command.envs(super::commit::GIT_ENV).env("PATH", std::env::var("PATH").unwrap());
+        command.envs(super::repository::GIT_ENV).env("PATH", std::env::var("PATH").unwrap());
         CommandOutput::from(command.output().unwrap())
     };
 

@@ -2,8 +2,8 @@
 
 use rstest::rstest;
 
-use super::commit::{Tree, commit, manifest, validated_cluster};
 use super::process::{Cluster, CommandOutput, TestDir};
+use super::repository::{Tree, commit, manifest, validated_cluster};
 
 const APPLICATION: &str = "apiVersion: argoproj.io/v1alpha1\nkind: Application\nmetadata: {name: shop}\nspec:\n  \
                            destination: {namespace: shop}\n  source: {repoURL: 'https://git.invalid/shop', path: chart}\n";

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::commit::GIT_ENV;
-use super::from_git::rollout;
-use super::review::Team;
-use super::scale::team_with;
+use super::repository::{GIT_ENV, PACE, Team, team_with};
 
 /// The most that one more commit may add.
 const GIT_RUNS_FOR_A_COMMIT: usize = 14;
@@ -52,7 +49,7 @@ async fn runs_of_each_step(workloads: usize) -> BTreeMap<&'static str, Runs> {
     runs.insert("commit -f", count_runs(&team, "commit -f ../shop.yaml --yes"));
     team.tree.git(&["tag", "proposed"]);
     runs.insert("plan", count_runs(&team, "plan -n shop --from git"));
-    runs.insert("rollout", count_runs(&team, &format!("{} --parallel=30", rollout())));
+    runs.insert("rollout", count_runs(&team, &format!("rollout -n shop --from git --yes {PACE} --parallel=30")));
     runs.insert("rollback", count_runs(&team, "rollback -n shop --from git --dry-run"));
     team.kapr("rollback -f ../shop.yaml --yes --parallel=30", 0);
     runs.insert("commit --from git", count_runs(&team, "commit -n shop --from git --yes"));

@@ -8,9 +8,8 @@ mod autoscalers;
 mod bad_input;
 mod bad_servers;
 #[cfg(unix)]
-mod checkouts;
-#[cfg(unix)]
 mod ci_example;
+#[cfg(unix)]
 mod commit;
 #[cfg(unix)]
 mod commit_habits;
@@ -23,12 +22,6 @@ mod eviction;
 mod exec_plugin;
 mod fleet;
 #[cfg(unix)]
-mod from_git;
-#[cfg(unix)]
-mod gate;
-pub(crate) mod gitops;
-#[cfg(unix)]
-#[cfg(unix)]
 mod growth;
 mod manual;
 mod next_pod;
@@ -39,17 +32,14 @@ mod pod_arguments;
 mod preflight;
 mod process;
 mod prometheus;
-#[cfg(unix)]
-mod pull_request;
 mod recommend;
 #[cfg(unix)]
 mod released_json;
 mod report;
+pub(crate) mod repository;
 #[cfg(unix)]
 mod review;
 mod runtime_heaps;
-#[cfg(unix)]
-mod scale;
 mod secrets;
 mod signals;
 mod sources;

@@ -10,6 +10,27 @@ use tempfile::TempDir;
 
 use crate::support::eventually::eventually_blocking;
 
+/// The default manifest of a [`Cluster`].
+pub const WEB: &str = r"
+apiVersion: v1
+kind: Namespace
+metadata: {name: shop}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web, namespace: shop}
+spec:
+  replicas: 3
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - name: app
+        image: kapr.test/busybox:1
+        resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {memory: 128Mi}}
+";
+
 /// A temporary working and home directory, with a kubeconfig if there is a cluster.
 pub struct TestDir {
     pub dir: TempDir,
@@ -133,7 +154,7 @@ impl Cluster {
     /// Starts with a custom sandbox configuration and a modified manifest.
     pub async fn with_config(workdir: &TestDir, config: SandboxConfig, change: impl Fn(&str) -> String) -> Self {
         let sandbox = Sandbox::start(config).await;
-        let manifest = change(&crate::runs::harness::WEB.replace("replicas: 11", "replicas: 3"));
+        let manifest = change(WEB);
         sandbox.apply_yaml(&manifest).await.unwrap();
         sandbox
             .wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 3)

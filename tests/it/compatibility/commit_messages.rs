@@ -3,7 +3,7 @@
 use regex::Regex;
 use rstest::rstest;
 
-use crate::binary::gitops::Shop;
+use crate::binary::repository::Shop;
 
 /// The revision in the last commit's marker, which must be preceded by `words`.
 fn revision_after(shop: &Shop, words: &str) -> String {

@@ -4,7 +4,7 @@ use kapr::core::record::lease::LeaseHolder;
 use kapr::core::status::history::history_entries;
 
 use super::records::read;
-use crate::binary::gitops::Shop;
+use crate::binary::repository::Shop;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.4.0");
 

@@ -23,8 +23,8 @@ use self::hints::Attempt;
 use self::oracle::{CONTAINER, Render, Renders, render_all, text};
 use self::repository::{URL, yaml};
 use self::scenario::{Feature, Scenario};
-use super::commit::Tree;
 use super::process::TestDir;
+use super::repository::Tree;
 use crate::support::effort::seeds_or;
 
 /// The most hints that the user follows in a row.

@@ -17,8 +17,8 @@ use super::cluster;
 use super::oracle::{CONTAINER, Render, render, render_all};
 use super::repository::URL;
 use super::scenario::{Deployer, Scenario};
-use crate::binary::commit::{GIT_ENV, Tree};
 use crate::binary::process::{Cluster, CommandOutput, TestDir};
+use crate::binary::repository::{GIT_ENV, Tree};
 
 const DEPLOY: &str = r#"exec 3<>/dev/tcp/127.0.0.1/"$DEPLOY_PORT" && pwd >&3 && read -r _ <&3"#;
 

@@ -16,8 +16,8 @@ use kapr::sandbox::Sandbox;
 use serde_json::{Value, json};
 
 use self::outline::Outline;
-use super::commit::GIT_ENV;
 use super::process::{Cluster, TestDir};
+use super::repository::GIT_ENV;
 use crate::support::eventually::{TIMEOUT, eventually};
 
 const RELEASES: [&str; 4] = ["0.8.0", "0.9.0", "0.10.0", "0.11.0"];
