@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use rstest::rstest;
 use serde_json::{Value, json};
 
+use super::comparable::comparable;
 use super::drive_mode::rejected_writes;
-use super::fixtures::{RESPONDER_A, RESPONDER_B, comparable, pod};
+use super::fixtures::{RESPONDER_A, RESPONDER_B, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::workloads::deployment;
 use crate::e2e::{TestNamespace, wait_for};

@@ -2,6 +2,7 @@
 //! namespace.
 
 mod budget;
+pub mod comparable;
 mod controllers;
 mod crashes;
 mod drive_mode;

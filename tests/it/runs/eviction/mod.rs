@@ -23,7 +23,7 @@ use kapr::sandbox::{Behavior, ClusterSnapshot, NodeConfig, SandboxConfig};
 use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
-use crate::e2e::evict::fixtures::comparable;
+use crate::e2e::evict::comparable::comparable;
 use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, run_evictions, run_until_crash};
 
 const POD: &str = r"
