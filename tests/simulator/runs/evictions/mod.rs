@@ -2,7 +2,12 @@
 //! does the work of the cluster's eviction controllers.
 
 mod api_mode;
+mod availability;
+#[path = "../../../it/e2e/evict/comparable.rs"]
+mod comparable;
+mod crashes;
 mod drive_mode;
+mod fallback;
 mod timeouts;
 
 use std::sync::Arc;
