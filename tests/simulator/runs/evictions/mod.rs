@@ -8,6 +8,8 @@ mod comparable;
 mod crashes;
 mod drive_mode;
 mod fallback;
+#[cfg(unix)]
+mod respond;
 mod timeouts;
 
 use std::sync::Arc;
