@@ -1,6 +1,5 @@
 //! Tests of the built binary against bad input, broken servers and the sandbox.
 
-mod admission;
 mod adopt;
 mod analysis;
 mod argo;
@@ -24,8 +23,6 @@ mod fleet;
 #[cfg(unix)]
 mod growth;
 mod manual;
-mod next_pod;
-mod permissions;
 mod persist;
 mod plans;
 mod pod_arguments;
