@@ -1,7 +1,6 @@
-//! `adopt … -- COMMAND`: unexpected values, signals, and pods that were created since the run.
+//! `adopt … -- COMMAND` with a real program: signals, and its output.
 
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use super::process::{Cluster, CommandOutput, TestDir};
 use crate::support::eventually::eventually;
@@ -20,11 +19,7 @@ struct AdoptProcess<'a> {
 impl<'a> AdoptProcess<'a> {
     /// Starts `adopt` and waits until its command runs.
     async fn start(workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
-        Self::selecting("deploy/web", workdir, cluster).await
-    }
-
-    async fn selecting(selection: &str, workdir: &'a TestDir, cluster: &'a Cluster) -> Self {
-        let args = ["adopt", selection, "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
+        let args = ["adopt", "deploy/web", "-n", "shop", "--yes", "--", "sh", "-c", DEPLOY];
         let child = workdir.command(&args).spawn().unwrap();
         eventually("the command to run", async || workdir.dir.path().join("started").exists().then_some(())).await;
         Self { workdir, cluster, child }
@@ -61,29 +56,6 @@ async fn after_a_signal_adopt_waits_for_the_command_and_replaces_no_pod() {
     assert_eq!(result.code, Some(130), "{result:?}");
     assert_eq!(pod_uids(&cluster), original_uids, "{result:?}");
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
-}
-
-/// The new pod of `web` becomes unready with the values, so `api` is not held and the command is not run.
-#[tokio::test(flavor = "multi_thread")]
-async fn several_workloads_end_with_one_summary() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::with_manifest(&workdir, |web| format!("{web}---{}", web.replace("web", "api"))).await;
-    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "api") == 3).await.unwrap();
-    for name in ["deploy/web", "deploy/api"] {
-        let rollout = ["rollout", name, "-n", "shop", "--set=app=requests.cpu=150m", "--resize-timeout=10s"];
-        assert_eq!(workdir.run(&[&rollout[..], &QUICK[..]].concat()).code, Some(0));
-    }
-    let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
-    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
-    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
-    cluster.sandbox.behave("shop", "web", |behavior| behavior.unready_after_resize = true);
-
-    let output = workdir.run(&["adopt", "deploy/api", "deploy/web", "-n", "shop", "--yes", "--", "touch", "deployed"]);
-    assert_eq!(output.code, Some(8), "{output:?}");
-    assert!(!workdir.dir.path().join("deployed").exists());
-    let summary = "WORKLOAD        OUTCOME\ndeployment/api  not tried\ndeployment/web  not adopted\n  the workload is released\n\n\
-                   ✖ 0 of 2 workloads done\nto continue   kubectl kapr adopt deploy/api deploy/web -n shop --yes -- COMMAND\n";
-    assert!(output.stdout.ends_with(summary), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

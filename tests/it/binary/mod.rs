@@ -2,7 +2,6 @@
 
 mod adopt;
 mod analysis;
-mod argo;
 mod autoscalers;
 mod bad_input;
 mod bad_servers;
@@ -23,7 +22,6 @@ mod fleet;
 #[cfg(unix)]
 mod growth;
 mod manual;
-mod persist;
 mod plans;
 mod pod_arguments;
 mod preflight;

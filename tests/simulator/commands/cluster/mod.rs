@@ -1,6 +1,8 @@
 //! Commands that need only the cluster.
 
 mod admission;
+mod adopt;
+mod argo;
 mod next_pod;
 
 use std::sync::Arc;
