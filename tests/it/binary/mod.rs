@@ -2,7 +2,6 @@
 
 mod adopt;
 mod analysis;
-mod autoscalers;
 mod bad_input;
 mod bad_servers;
 #[cfg(unix)]
@@ -22,9 +21,7 @@ mod fleet;
 #[cfg(unix)]
 mod growth;
 mod manual;
-mod plans;
 mod pod_arguments;
-mod preflight;
 mod process;
 mod prometheus;
 mod recommend;
@@ -34,7 +31,6 @@ mod report;
 pub(crate) mod repository;
 #[cfg(unix)]
 mod review;
-mod runtime_heaps;
 mod secrets;
 mod signals;
 mod sources;

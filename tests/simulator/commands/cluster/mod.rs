@@ -3,7 +3,11 @@
 mod admission;
 mod adopt;
 mod argo;
+mod autoscalers;
 mod next_pod;
+mod plans;
+mod preflight;
+mod runtime_heaps;
 
 use std::sync::Arc;
 
