@@ -11,17 +11,14 @@ mod commit;
 #[cfg(unix)]
 mod commit_habits;
 mod commit_shared;
-mod connection_flags;
 mod credential_trust;
 mod environments;
-mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
 mod fleet;
 #[cfg(unix)]
 mod growth;
 mod manual;
-mod pod_arguments;
 mod process;
 mod prometheus;
 mod recommend;
@@ -33,8 +30,6 @@ pub(crate) mod repository;
 mod review;
 mod secrets;
 mod signals;
-mod sources;
-mod startup;
 mod status;
 mod stores;
 mod usability;

@@ -1,4 +1,4 @@
-//! The output formats of `status --watch`, and its interruption.
+//! The interruption of `status --watch`.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Command;
@@ -8,31 +8,6 @@ use super::process::{Cluster, TestDir};
 /// Leaves a run that awaits approval.
 const PAUSED_ROLLOUT: &str =
     "rollout deploy/web -n shop --requests=cpu=150m --steps=1,100% --pause=manual --min-ready=0s --yes";
-
-/// The first line that a watch prints. Empty if it exits without output.
-fn first_line(workdir: &TestDir, args: &[&str]) -> String {
-    let mut watch = workdir.command(&[&["status", "-w", "-n", "shop"], args].concat()).spawn().unwrap();
-    let mut line = String::new();
-    BufReader::new(watch.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-    watch.kill().unwrap();
-    watch.wait().unwrap();
-    line
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_prints_every_format_with_and_without_a_workload() {
-    let workdir = TestDir::new();
-    let _cluster = Cluster::start(&workdir).await;
-    assert_eq!(workdir.run(&PAUSED_ROLLOUT.split(' ').collect::<Vec<_>>()).code, Some(9));
-
-    for workload in [&[][..], &["deploy/web"]] {
-        let print = |format: &str| first_line(&workdir, &[workload, &["-o", format]].concat());
-        assert_eq!(print("name"), "deployment.apps/web\n");
-        assert_eq!(print(r#"jsonpath={.workload.name} {.run.state}{"\n"}"#), "web AwaitingApproval\n");
-        assert_eq!(print("yaml"), "---\n");
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&print("json")).unwrap()["workload"]["name"], "web");
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ctrl_c_ends_a_watch_with_exit_code_130() {

@@ -4,10 +4,16 @@ mod admission;
 mod adopt;
 mod argo;
 mod autoscalers;
+mod connection_flags;
+mod eviction;
 mod next_pod;
 mod plans;
+mod pod_arguments;
 mod preflight;
 mod runtime_heaps;
+mod sources;
+mod startup;
+mod status;
 
 use std::sync::Arc;
 
