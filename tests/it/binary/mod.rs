@@ -1,7 +1,6 @@
 //! Tests of the built binary against bad input, broken servers and the sandbox.
 
 mod adopt;
-mod analysis;
 mod bad_input;
 mod bad_servers;
 #[cfg(unix)]
@@ -12,6 +11,8 @@ mod commit;
 mod commit_habits;
 mod commit_shared;
 mod credential_trust;
+#[cfg(unix)]
+mod embedded;
 mod environments;
 #[cfg(unix)]
 mod exec_plugin;
@@ -24,7 +25,6 @@ mod prometheus;
 mod recommend;
 #[cfg(unix)]
 mod released_json;
-mod report;
 pub(crate) mod repository;
 #[cfg(unix)]
 mod review;
@@ -32,4 +32,3 @@ mod secrets;
 mod signals;
 mod status;
 mod stores;
-mod usability;

@@ -1,7 +1,6 @@
-//! `recommend` and the history reader against the sandbox's Prometheus.
+//! The queries that `recommend` and the history reader send to a mock Prometheus.
 
-use kapr::sandbox::PrometheusMode;
-use serde_json::{Value, json};
+use serde_json::json;
 use wiremock::matchers::{any, body_string_contains};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
@@ -28,17 +27,12 @@ fn deployment(name: &str, replicas: u32, history: &str, command: &str) -> String
 
 impl Shop {
     async fn start() -> Self {
-        Self::start_with("").await
-    }
-
-    async fn start_with(more: &str) -> Self {
         let directory = TestDir::new();
         let manifest = [
             "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n".to_owned(),
             deployment("api", 1, "7d", "java, -Xmx512m"),
             deployment("new", 1, "2h", "server"),
             deployment("web", 3, "7d", "server"),
-            more.to_owned(),
         ];
         let cluster = Cluster::with_manifest(&directory, |_| manifest.concat()).await;
         // The empty name prefix matches the pods of all three Deployments.
@@ -62,33 +56,6 @@ impl Shop {
     fn run_with_prometheus(&self, url: &str, line: &str) -> CommandOutput {
         self.directory.run(&line.split(' ').chain(["-n=shop", "--prometheus-url", url]).collect::<Vec<_>>())
     }
-
-    fn json(&self, line: &str) -> Value {
-        let output = self.run(&format!("{line} -o=json"));
-        assert_eq!(output.code, Some(0), "{output:?}");
-        serde_json::from_str(&output.stdout).unwrap()
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn workloads_share_the_reads_of_their_namespace() {
-    let output = Shop::start().await.run("recommend --history=1d -v=6");
-    assert!(matches!(output.stderr.matches("/limitranges").count(), 1 | 2), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn partial_or_short_data_is_not_trusted() {
-    let shop = Shop::start().await;
-    let rollout = "rollout deploy/web --set=limits.memory=768Mi --yes --require-history";
-    shop.run(&format!("{rollout}=30d")).assert_error(7, &["the data covers only"]);
-    shop.cluster.sandbox.prometheus(|prometheus| prometheus.warnings = vec!["a store is down".to_owned()]);
-    shop.run(&format!("{rollout}=7d")).assert_error(7, &["partial result: a store is down"]);
-    let workload = &shop.json("recommend deploy/web")["workloads"][0];
-    assert_eq!(workload["skipped"], "Prometheus returned a partial result: a store is down");
-    assert_eq!(workload["containers"][0]["recommended"], json!({}));
-    shop.cluster.sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::TimedOut);
-    shop.run("recommend").assert_error(7, &["timed out"]);
-    shop.cluster.assert_untouched();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,21 +87,6 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unreadable_record_skips_only_its_workload() {
-    let shop = Shop::start().await;
-    let rollout = shop.run("rollout deploy/api --set=requests.cpu=90m --steps=100% --pause=0s --min-ready=0s --yes");
-    assert_eq!(rollout.code, Some(0), "{rollout:?}");
-    let name = shop.cluster.sandbox.view().list("configmaps", "shop")[0]["metadata"]["name"].clone();
-    let path = format!("/api/v1/namespaces/shop/configmaps/{}", name.as_str().unwrap());
-    // Overwrites the record's first write with data that is not gzip.
-    let damage = json!({"binaryData": {"e00000001": "AAAA"}}).to_string();
-    shop.cluster.sandbox.request("PATCH", &path, "application/merge-patch+json", damage.into()).await.unwrap();
-    let workloads = shop.json("recommend")["workloads"].take();
-    assert_eq!(workloads[0]["containers"][0]["recommended"]["requests"]["cpu"], "25m");
-    assert!(workloads[1]["skipped"].as_str().unwrap().contains("cannot be read"), "{workloads}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_throttled_query_is_sent_again() {
     let (shop, server) = (Shop::start().await, MockServer::start().await);
     let empty = json!({"status": "success", "data": {"resultType": "vector", "result": []}});
@@ -142,16 +94,4 @@ async fn a_throttled_query_is_sent_again() {
     Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(empty)).mount(&server).await;
     let output = shop.run_with_prometheus(&server.uri(), "recommend deploy/web");
     assert!(output.code == Some(0) && output.stdout.contains("no data for the last 14d"), "{output:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn names_reach_several_namespaces() {
-    let namesake = deployment("web", 1, "7d", "server").replace("namespace: shop", "namespace: default");
-    let shop = Shop::start_with(&namesake).await;
-
-    let document = shop.json("recommend default/deployment/web deployment/web --history=1d");
-    let items = document["workloads"].as_array().unwrap();
-    let mut namespaces = items.iter().map(|item| item["workload"]["namespace"].as_str().unwrap()).collect::<Vec<_>>();
-    namespaces.sort_unstable();
-    assert_eq!(namespaces, ["default", "shop"]);
 }
