@@ -6,6 +6,7 @@ mod argo;
 mod autoscalers;
 mod connection_flags;
 mod eviction;
+mod fleet;
 mod next_pod;
 mod plans;
 mod pod_arguments;
