@@ -1,6 +1,8 @@
 //! Runs that check their values or keep them: the analysis, the startup check, adoption and admission policies.
 
 mod adopt;
+mod adopt_failures;
+mod persist;
 
 use std::sync::Arc;
 use std::time::Duration;
