@@ -3,6 +3,7 @@
 mod adopt;
 mod adopt_failures;
 mod persist;
+mod startup;
 
 use std::sync::Arc;
 use std::time::Duration;
