@@ -2,6 +2,8 @@
 
 mod adopt;
 mod adopt_failures;
+mod analysis;
+mod permissions;
 mod persist;
 mod startup;
 
