@@ -11,7 +11,7 @@ mod commit;
 mod commit_habits;
 mod commit_shared;
 mod credential_trust;
-#[cfg(unix)]
+mod credentials;
 mod embedded;
 mod environments;
 #[cfg(unix)]
@@ -19,6 +19,7 @@ mod exec_plugin;
 mod fleet;
 #[cfg(unix)]
 mod growth;
+#[cfg(unix)]
 mod manual;
 mod process;
 mod prometheus;
