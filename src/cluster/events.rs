@@ -23,6 +23,8 @@ pub(crate) struct EventRecorder {
     params: PostParams,
     workload: ObjectReference,
     in_flight: JoinSet<()>,
+    /// The number in the name of the last Event. Two Events may have the same time.
+    last_number: i128,
 }
 
 impl EventRecorder {
@@ -40,12 +42,14 @@ impl EventRecorder {
                 ..ObjectReference::default()
             },
             in_flight: JoinSet::new(),
+            last_number: 0,
         }
     }
 
     pub(crate) fn record(&mut self, at: Timestamp, is_warning: bool, reason: &str, message: String) {
         let prefix = self.workload.name.iter().flat_map(|name| name.chars()).take(MAX_NAME_PREFIX).collect::<String>();
-        let name = format!("{}.{:x}", prefix.trim_end_matches(['.', '-']), at.as_nanosecond());
+        self.last_number = at.as_nanosecond().max(self.last_number + 1);
+        let name = format!("{}.{:x}", prefix.trim_end_matches(['.', '-']), self.last_number);
         let event = Event {
             metadata: ObjectMeta { name: Some(name), ..ObjectMeta::default() },
             involved_object: self.workload.clone(),
