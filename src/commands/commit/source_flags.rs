@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::CommitArgs;
 use crate::cli::args::values_path::parse_values_paths;
 use crate::cli::environment::signals::Signals;
+use crate::cli::environment::working_directory;
 use crate::cli::session::Session;
 use crate::cli::ui::streams::warn;
 use crate::core::base::name_list::name_list;
@@ -52,7 +53,7 @@ fn chart_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<Strin
 /// A file of a whole declaration may be missing, as one with secrets is.
 fn values_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<String> {
     let may_be_missing = args.chart.is_some() || args.values_file.len() > 1;
-    let path = args.repo.join(given);
+    let path = working_directory().join(&args.repo).join(given);
     if !may_be_missing || path.symlink_metadata().is_ok() {
         return existing_path(args, git, given);
     }
@@ -67,7 +68,7 @@ fn canonical_if_created(path: &Path) -> io::Result<PathBuf> {
 }
 
 fn existing_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<String> {
-    in_work_tree(git, given, args.repo.join(given).canonicalize())
+    in_work_tree(git, given, working_directory().join(&args.repo).join(given).canonicalize())
 }
 
 fn in_work_tree(git: &Git, given: &Path, canonical: io::Result<PathBuf>) -> CommandResult<String> {
