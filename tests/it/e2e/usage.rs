@@ -11,7 +11,6 @@ use jiff::{SignedDuration, Timestamp};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::analysis::usage::{Figure, UsageReader, UsageRisk, UsageTarget, WorkloadUsage};
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::engine::{query_permits, read_usage};
 use kapr::metrics::Metrics as _;
 use kapr::source::set;
 
@@ -150,13 +149,14 @@ pub(super) async fn start_prometheus(folder: &Path, samples: &str) -> (Server, S
 
 pub(super) async fn read(url: &str, targets: &[UsageTarget], now: Timestamp) -> Vec<WorkloadUsage> {
     let source = PrometheusSource::default();
-    let reader = UsageReader::new(targets, &source, now);
+    let client = prometheus_client(url, |_| {});
+    let mut reader = UsageReader::new(targets, &source, now);
     let mut all = BTreeMap::new();
-    read_usage(reader, |_| Ok(prometheus_client(url, |_| {})), &query_permits(), &|_, _| {}, &mut |index, usage| {
-        all.insert(index, usage);
-    })
-    .await
-    .unwrap();
+    while let Some(batch) = reader.next_batch() {
+        let result = client.history_query(&reader.query(&batch)).await.unwrap();
+        reader.record(&batch, &result);
+        all.extend(reader.take_finished());
+    }
     all.into_values().collect()
 }
 

@@ -35,7 +35,7 @@ const MAX_FAILED_WORKLOADS: usize = 3;
 
 /// One query for some workloads of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Batch {
+pub struct Batch {
     pub(super) need: Need,
     group: usize,
     pub(super) members: Vec<usize>,
@@ -75,7 +75,7 @@ impl<'a> UsageReader<'a> {
     }
 
     /// The next query to send. Its result may call for more. Each must be recorded, split or marked as incomplete.
-    pub(crate) fn next_batch(&mut self) -> Option<Batch> {
+    pub fn next_batch(&mut self) -> Option<Batch> {
         while self.pending.is_empty() && self.may_start_group() {
             self.started_groups += 1;
             self.advance(self.started_groups - 1);
@@ -159,7 +159,7 @@ impl<'a> UsageReader<'a> {
         batch.members.iter().map(|index| self.groups[batch.group].members[*index].target()).collect()
     }
 
-    pub(crate) fn query(&self, batch: &Batch) -> HistoryQuery {
+    pub fn query(&self, batch: &Batch) -> HistoryQuery {
         let Need { query, range } = &batch.need;
         let range = if query.reads_raw_cpu() { with_margins(*range, self.now.as_second()) } else { *range };
         QueryWriter::new(query, range, &self.targets(batch), self.source).write()
@@ -171,7 +171,7 @@ impl<'a> UsageReader<'a> {
         namespaces.next().filter(|first| namespaces.all(|namespace| namespace == *first))
     }
 
-    pub(crate) fn record(&mut self, batch: &Batch, result: &HistoryResult) {
+    pub fn record(&mut self, batch: &Batch, result: &HistoryResult) {
         let reason = result.warnings.first().map(|warning| {
             format!("Prometheus returned a partial result: {warning}{}", StoreProblem::of(warning).remedy())
         });
@@ -247,7 +247,7 @@ impl<'a> UsageReader<'a> {
     }
 
     /// The usage that has become complete since the last call, each with the index of its target.
-    pub(crate) fn take_finished(&mut self) -> Vec<(usize, WorkloadUsage)> {
+    pub fn take_finished(&mut self) -> Vec<(usize, WorkloadUsage)> {
         std::mem::take(&mut self.finished)
     }
 }
