@@ -26,7 +26,7 @@ mod prometheus;
 mod recommend;
 #[cfg(unix)]
 mod released_json;
-pub(crate) mod repository;
+mod repository;
 #[cfg(unix)]
 mod review;
 mod secrets;

@@ -1,6 +1,5 @@
 //! Pins the stored and printed formats, so that a rename in Rust cannot change them.
 
-mod commit_messages;
 mod records;
 mod release_0_10;
 mod release_0_4;

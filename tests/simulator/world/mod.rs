@@ -5,11 +5,13 @@
 //! | this one | [`World`], which says what a test starts with |
 //! | `shop.rs` | [`Shop`], the started cluster and working directory, which runs command lines |
 //! | `process.rs` | a running command, its signals and its output |
+//! | `assertions.rs` | its exit code and its error |
 //! | `objects.rs` | what the commands have left in the cluster, and changes by others |
 //! | `repository.rs` | the files and git |
 //! | `crashes.rs` | a command that dies at one of its writes |
 //! | `screens.rs` | output for a snapshot |
 
+pub mod assertions;
 pub mod crashes;
 mod objects;
 pub mod process;

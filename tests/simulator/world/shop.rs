@@ -1,4 +1,4 @@
-//! A started cluster and a working directory, in which a user runs command lines.
+//! A started cluster and a working directory, in which a user runs command lines. Every test has `start_paused = true`.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub struct Shop {
 /// A command that has ended.
 #[must_use]
 pub struct Ended {
-    line: String,
+    pub(super) line: String,
     pub code: u8,
     pub output: Output,
 }
@@ -102,18 +102,5 @@ impl Process {
     pub async fn stop(self, signal: u8) -> Ended {
         self.handle.signal(signal);
         self.end().await
-    }
-}
-
-impl Ended {
-    #[track_caller]
-    pub fn succeeds(self) -> Output {
-        self.exits_with(0)
-    }
-
-    #[track_caller]
-    pub fn exits_with(self, code: u8) -> Output {
-        assert_eq!(self.code, code, "$ kubectl kapr {}\n{}{}", self.line, self.output.stderr, self.output.stdout);
-        self.output
     }
 }

@@ -7,7 +7,7 @@ use kapr::sandbox::StatusError;
 use rstest::rstest;
 use serde_json::json;
 
-use super::{assert_contains, assert_error, reject, roll_out, web};
+use super::{assert_contains, reject, roll_out, web};
 use crate::world::Shop;
 
 const WEBHOOK: &str = "admission webhook \"team.example.com\" denied the request: label team is required";
@@ -44,7 +44,7 @@ async fn a_rejected_record_or_lease_shows_the_message(#[values("/configmaps", "/
         (500, "InternalError", WEBHOOK_DOWN),
     ] {
         reject_writes(&shop, suffix, code, reason, message);
-        let output = assert_error(roll_out(&shop, "--requests cpu=150m").await, 7, &[message]);
+        let output = roll_out(&shop, "--requests cpu=150m").await.fails_with(7, &[message]);
         for misleading in ["too large", "kapr check", "did not answer"] {
             assert!(!output.stderr.contains(misleading), "{misleading:?} for {code}: {}", output.stderr);
         }
@@ -60,12 +60,12 @@ async fn a_rejected_resize_fails_preflight() {
     let shop = web(1).start().await;
     for code in [400, 403, 409, 429, 500] {
         reject_writes(&shop, "/resize", code, "", WEBHOOK);
-        assert_error(roll_out(&shop, "--requests cpu=150m").await, 7, &[WEBHOOK]);
+        roll_out(&shop, "--requests cpu=150m").await.fails_with(7, &[WEBHOOK]);
         shop.assert_untouched();
     }
 
     reject_writes(&shop, "/resize", 500, "InternalError", WEBHOOK_DOWN);
-    assert_error(roll_out(&shop, "--requests cpu=150m").await, 7, &["failed calling webhook \"team.example.com\""]);
+    roll_out(&shop, "--requests cpu=150m").await.fails_with(7, &["failed calling webhook \"team.example.com\""]);
     shop.assert_untouched();
 }
 
@@ -103,5 +103,5 @@ async fn check_grant_fails_if_the_permissions_cannot_be_checked() {
     let error = StatusError::new(403, "Forbidden", "no reviews");
     reject(&shop, error, |request| request.path.ends_with("/selfsubjectaccessreviews"));
 
-    assert_error(shop.kapr("check --grant").await, 7, &["cannot determine the missing permissions"]);
+    shop.kapr("check --grant").await.fails_with(7, &["cannot determine the missing permissions"]);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{VALUES, assert_contains, assert_error, document, merge, web};
+use super::{VALUES, assert_contains, document, merge, web};
 use crate::command_line::text;
 use crate::world::{Shop, World, values_of};
 
@@ -56,7 +56,7 @@ async fn a_run_is_refused_during_an_update() {
     shop.until("there is a canary", |view| view.list("replicasets", "shop").len() == 2).await;
 
     let phrases = ["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"];
-    assert_error(shop.kapr(ROLLOUT).await, 7, &phrases);
+    shop.kapr(ROLLOUT).await.fails_with(7, &phrases);
     shop.assert_untouched();
 }
 
@@ -104,6 +104,6 @@ async fn blue_green_is_refused_before_any_write() {
     let shop = canary().start().await;
     set_field(&shop, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
 
-    assert_error(shop.kapr(ADOPT).await, 7, &["is not a canary Rollout"]);
+    shop.kapr(ADOPT).await.fails_with(7, &["is not a canary Rollout"]);
     shop.assert_untouched();
 }

@@ -3,7 +3,7 @@
 use kapr::sandbox::Version;
 use serde_json::{Value, json};
 
-use super::{VALUES, assert_contains, assert_error, document, merge, roll_out, web};
+use super::{VALUES, assert_contains, document, merge, roll_out, web};
 use crate::world::{Shop, World};
 
 const PLAN: &str = "plan deploy/web --set app=requests.cpu=250m";
@@ -55,7 +55,7 @@ async fn recommender_output_excludes_autoscaled_requests() {
 
     shop.edit("vpa.yaml", ", memory: 96Mi", "");
     let reason = "scales deployment/web on every value that vpa.yaml:1 recommends: app: requests.cpu 250m";
-    assert_error(shop.kapr("rollout -f vpa.yaml --yes").await, 7, &[reason, "--set app=requests.cpu=250m"]);
+    shop.kapr("rollout -f vpa.yaml --yes").await.fails_with(7, &[reason, "--set app=requests.cpu=250m"]);
     shop.assert_untouched();
 }
 
@@ -95,7 +95,7 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
     let world = World::new().version(Version::V1_38).node("only", "2", "64Gi");
     let world = world.manifest(HIGH_PRIORITY).manifest(SPARE_POD).deployment("web", 3, VALUES);
     let shop = world.with_template(&json!({"spec": {"priorityClassName": "high"}})).start().await;
-    assert_error(roll_out(&shop, "--requests cpu=200m").await, 7, &["shop/spare", "--allow-preemption"]);
+    roll_out(&shop, "--requests cpu=200m").await.fails_with(7, &["shop/spare", "--allow-preemption"]);
 
     let output = roll_out(&shop, "--requests cpu=200m --allow-preemption").await.succeeds();
     assert_contains(&output.stdout, &["preempted     1 pod preempted by the scheduler: shop/spare\n"]);

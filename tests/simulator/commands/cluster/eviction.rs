@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use super::{assert_contains, assert_error, roll_out, web};
+use super::{assert_contains, roll_out, web};
 use crate::command_line::text;
 
 #[rstest]
@@ -10,7 +10,7 @@ use crate::command_line::text;
 #[case::invalid("respond --name=acme.io/x --exec=true -l 'app in (web'", &["invalid selector \"app in (web\""])]
 #[tokio::test(start_paused = true)]
 async fn an_unusable_selector_is_refused_at_the_start(#[case] line: &str, #[case] phrases: &[&str]) {
-    assert_error(web(1).start().await.kapr(line).await, 2, phrases);
+    web(1).start().await.kapr(line).await.fails_with(2, phrases);
 }
 
 const DB_POD: &str = "

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError};
 use serde_json::{Value, json};
 
-use crate::world::process::Output;
+use crate::world::assertions::{assert_contains, assert_printable};
 use crate::world::{Ended, Shop, World};
 
 const VALUES: &str = "requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi";
@@ -77,36 +77,6 @@ fn reject(shop: &Shop, error: StatusError, is_selected: impl Fn(&LoggedRequest) 
     shop.sandbox.intercept(Some(Arc::new(move |phase, request| {
         if phase == Phase::Before && is_selected(request) { Fault::Error(error.clone()) } else { Fault::None }
     })));
-}
-
-/// Asserts the exit code, and that stderr is a single printable error with these phrases.
-#[track_caller]
-fn assert_error(ended: Ended, code: u8, phrases: &[&str]) -> Output {
-    let output = ended.exits_with(code);
-    let errors = output.stderr.lines().filter(|line| line.starts_with("error: ")).count();
-    assert!(output.stderr.starts_with("error: ") && errors == 1, "{}", output.stderr);
-    assert_contains(&output.stderr, phrases);
-    assert_printable(&output.stderr);
-    assert_printable(&output.stdout);
-    output
-}
-
-#[track_caller]
-fn assert_contains(text: &str, phrases: &[&str]) {
-    for phrase in phrases {
-        assert!(text.contains(phrase), "no {phrase:?} in {text}");
-    }
-}
-
-#[track_caller]
-fn assert_printable(text: &str) {
-    assert_eq!(text.chars().find(|character| is_invisible(*character)), None, "{text:?}");
-}
-
-/// The ranges are zero-width characters, line separators and bidirectional controls.
-fn is_invisible(character: char) -> bool {
-    character.is_control() && character != '\n'
-        || matches!(character, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
 fn unwrapped(text: &str) -> String {

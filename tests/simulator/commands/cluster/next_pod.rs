@@ -3,10 +3,7 @@
 use kapr::sandbox::StatusError;
 use serde_json::json;
 
-use super::{
-    assert_contains, assert_error, has_deployed, reject, roll_out, scale, unwrapped, web, web_of_flux,
-    with_deploy_command,
-};
+use super::{assert_contains, has_deployed, reject, roll_out, scale, unwrapped, web, web_of_flux, with_deploy_command};
 use crate::world::{Shop, resources};
 
 const RATIO: &str =
@@ -29,7 +26,7 @@ async fn changed_values_stop_the_deploy_of_a_workload_without_pods() {
     shop.sandbox.behave("shop", "", |behavior| behavior.new_pod_cpu_floor = Some(50));
 
     let adopted = with_deploy_command(&shop, "adopt deploy/web -y").await;
-    assert_error(adopted, 7, &["admission would change new pods to app: requests.cpu 50m"]);
+    adopted.fails_with(7, &["admission would change new pods to app: requests.cpu 50m"]);
     assert!(!has_deployed(&shop));
 }
 
@@ -63,7 +60,7 @@ async fn the_values_of_an_earlier_run_are_persisted_too() {
     reject_pods_with(&shop, &["\"20m\""]);
     roll_out(&shop, "--requests cpu=20m").await.succeeds();
 
-    assert_error(roll_out(&shop, "--requests memory=50Mi --persist=adopt").await, 7, &[RATIO]);
+    roll_out(&shop, "--requests memory=50Mi --persist=adopt").await.fails_with(7, &[RATIO]);
 }
 
 /// The policy is newer than the run, and selects pods by the label of their ReplicaSet.
@@ -73,5 +70,5 @@ async fn resume_asks_again() {
     shop.kapr("rollout deploy/web --requests cpu=20m --persist=adopt -y --timeout=2s").await.exits_with(5);
     reject_pods_with(&shop, &["pod-template-hash", "\"20m\""]);
 
-    assert_error(shop.kapr("resume deploy/web -y").await, 7, &[RATIO, "rollback"]);
+    shop.kapr("resume deploy/web -y").await.fails_with(7, &[RATIO, "rollback"]);
 }

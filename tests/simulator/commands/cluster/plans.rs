@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{VALUES, assert_error, roll_out, web};
+use super::{VALUES, roll_out, web};
 use crate::world::{World, resources};
 
 #[tokio::test(start_paused = true)]
@@ -20,7 +20,7 @@ async fn several_containers_require_a_name() {
     let shop = web(1).with_template(&json!({"spec": {"containers": containers}})).start().await;
 
     let planned = shop.kapr("plan deploy/web --set requests.cpu=150m").await;
-    assert_error(planned, 2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
+    planned.fails_with(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
 }
 
 #[tokio::test(start_paused = true)]

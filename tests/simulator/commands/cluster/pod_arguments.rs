@@ -2,7 +2,7 @@
 
 use kapr::sandbox::DenyRule;
 
-use super::{assert_error, web};
+use super::web;
 use crate::world::{Shop, World};
 
 #[tokio::test(start_paused = true)]
@@ -30,14 +30,14 @@ async fn a_write_refuses_a_pod_and_prints_the_command_for_its_workload() {
         (format!("allow po/{pod}"), "allow deployment/web --progress=quiet"),
     ] {
         let command = format!("kubectl kapr {want} -n shop");
-        assert_error(shop.kapr(&format!("{typed} -n shop")).await, 2, &["is a pod", &command]);
+        shop.kapr(&format!("{typed} -n shop")).await.fails_with(2, &["is a pod", &command]);
     }
     shop.assert_untouched();
 }
 
 async fn assert_reason(shop: &Shop, pod: &str, reason: &str) {
-    assert_error(shop.kapr(&format!("status {pod}")).await, 7, &[reason]);
-    assert_error(shop.kapr(&format!("adopt {pod}")).await, 2, &[reason]);
+    shop.kapr(&format!("status {pod}")).await.fails_with(7, &[reason]);
+    shop.kapr(&format!("adopt {pod}")).await.fails_with(2, &[reason]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use kapr::sandbox::PROMETHEUS_SERVICE;
 use rstest::rstest;
 
-use super::{assert_contains, assert_error, roll_out, unwrapped, web};
+use super::{assert_contains, roll_out, unwrapped, web};
 
 #[tokio::test(start_paused = true)]
 async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
@@ -14,16 +14,16 @@ async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
     let candidate = "candidate: --prometheus-service monitoring/prometheus:web";
 
     let with_token = format!("{auto} --prometheus-token-file='{}'", shop.directory.join("token").display());
-    assert_error(roll_out(&shop, &with_token).await, 7, &["never sent to a discovered Service", candidate]);
+    roll_out(&shop, &with_token).await.fails_with(7, &["never sent to a discovered Service", candidate]);
     let mislabeled = roll_out(&shop, &format!("{auto} --prometheus-label=cluster=other")).await;
-    assert_error(mislabeled, 7, &[candidate, "(no series for these pods with the labels of --prometheus-label)"]);
+    mislabeled.fails_with(7, &[candidate, "(no series for these pods with the labels of --prometheus-label)"]);
 
     let dropped = ["container_memory_working_set_bytes", "http_server_request_duration_seconds_count"];
     shop.sandbox.prometheus(|prometheus| prometheus.dropped = dropped.map(str::to_owned).into());
     assert_contains(&roll_out(&shop, auto).await.exits_with(7).stderr, &["no usable metrics"]);
 
     shop.sandbox.apply_yaml(&PROMETHEUS_SERVICE.replace("monitoring", "other")).await.unwrap();
-    assert_error(roll_out(&shop, auto).await, 7, &["2 servers have series", candidate, "other/prometheus:web"]);
+    roll_out(&shop, auto).await.fails_with(7, &["2 servers have series", candidate, "other/prometheus:web"]);
     shop.assert_untouched();
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kapr::sandbox::PrometheusMode;
 use serde_json::json;
 
-use super::{QUICK, assert_contains, assert_error, document, roll_out};
+use super::{QUICK, assert_contains, document, roll_out};
 use crate::command_line::{items, text};
 use crate::world::World;
 
@@ -33,21 +33,19 @@ async fn workloads_share_the_reads_of_their_namespace() {
 #[tokio::test(start_paused = true)]
 async fn partial_or_short_data_is_not_trusted() {
     let shop = monitored().start().await;
-    assert_error(
-        roll_out(&shop, &format!("--limits memory=768Mi {SERVICE} --require-history=30d")).await,
-        7,
-        &["the data covers only"],
-    );
+    roll_out(&shop, &format!("--limits memory=768Mi {SERVICE} --require-history=30d"))
+        .await
+        .fails_with(7, &["the data covers only"]);
 
     shop.sandbox.prometheus(|prometheus| prometheus.warnings = vec!["a store is down".to_owned()]);
     let refused = roll_out(&shop, &format!("--limits memory=768Mi {SERVICE} --require-history=7d")).await;
-    assert_error(refused, 7, &["partial result: a store is down"]);
+    refused.fails_with(7, &["partial result: a store is down"]);
     let workload = &document(&shop, &format!("recommend deploy/web {SERVICE}")).await["workloads"][0];
     assert_eq!(workload["skipped"], "Prometheus returned a partial result: a store is down");
     assert_eq!(workload["containers"][0]["recommended"], json!({}));
 
     shop.sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::TimedOut);
-    assert_error(shop.kapr(&format!("recommend {SERVICE}")).await, 7, &["timed out"]);
+    shop.kapr(&format!("recommend {SERVICE}")).await.fails_with(7, &["timed out"]);
     shop.assert_untouched();
 }
 

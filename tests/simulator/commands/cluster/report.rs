@@ -1,12 +1,8 @@
 //! `report`, and the Events of runs.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use kapr::sandbox::Fault;
 use serde_json::json;
 
-use super::{QUICK, assert_contains, assert_error, assert_printable, document, web};
+use super::{QUICK, assert_contains, assert_printable, document, web};
 use crate::command_line::text;
 use crate::world::resources;
 
@@ -45,11 +41,7 @@ async fn totals_are_the_sum_of_the_histories() {
 
     let markdown = shop.kapr("report -A -o markdown").await.succeeds().stdout;
     assert_contains(&markdown, &["2 of 2 workloads have new values."]);
-    assert_error(
-        shop.kapr("report deploy/web --run=7").await,
-        7,
-        &["deployment/web", "has no run 7; recorded runs: 1"],
-    );
+    shop.kapr("report deploy/web --run=7").await.fails_with(7, &["deployment/web", "has no run 7; recorded runs: 1"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,12 +58,12 @@ async fn invalid_report_requests_get_clear_errors() {
         ("--cpu-price=-1 --currency=EUR", 2, &["--cpu-price", "expected an amount of money"]),
         ("-o wide", 2, &["\"wide\", allowed formats are: html,markdown,json,yaml"]),
     ] {
-        assert_error(shop.kapr(&format!("report {arguments}")).await, code, phrases);
+        shop.kapr(&format!("report {arguments}")).await.fails_with(code, phrases);
     }
 
     let expected = "unable to match a printer suitable for the output format \"markdown\", allowed formats are: table,wide,json,yaml";
     for verb in ["history", "status", "rollout"] {
-        assert_error(shop.kapr(&format!("{verb} deploy/web -o markdown")).await, 2, &[expected]);
+        shop.kapr(&format!("{verb} deploy/web -o markdown")).await.fails_with(2, &[expected]);
     }
     shop.assert_untouched();
 }
@@ -79,8 +71,6 @@ async fn invalid_report_requests_get_clear_errors() {
 #[tokio::test(start_paused = true)]
 async fn runs_emit_events_on_the_workload() {
     let shop = web(2).start().await;
-    // An Event is named after its nanosecond, so requests must take some time.
-    shop.sandbox.intercept(Some(Arc::new(|_, _| Fault::Delay(Duration::from_millis(1)))));
     for (command, code) in [
         ("rollout --requests cpu=150m --steps=1,100% --pause=manual --min-ready=0s", 9),
         ("resume", 0),
@@ -88,6 +78,7 @@ async fn runs_emit_events_on_the_workload() {
         ("rollout --requests cpu=500", 3),
     ] {
         shop.kapr(&format!("{command} deploy/web --yes")).await.exits_with(code);
+        shop.settle().await;
     }
 
     let mut events = shop.list("events");

@@ -3,7 +3,7 @@
 use kapr::sandbox::DenyRule;
 use serde_json::json;
 
-use super::{VALUES, assert_contains, assert_error, document, roll_out, web};
+use super::{VALUES, assert_contains, document, roll_out, web};
 use crate::world::World;
 
 const PLAN: &str = "plan deploy/web --requests memory=32Mi";
@@ -16,7 +16,7 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     let shop = web(3).with_container(&json!({"env": [options]})).start().await;
 
     let reason = "container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi";
-    let refused = assert_error(roll_out(&shop, TOO_LOW).await, 7, &[reason, "set the limit to 125Mi or more"]);
+    let refused = roll_out(&shop, TOO_LOW).await.fails_with(7, &[reason, "set the limit to 125Mi or more"]);
     let planned = shop.kapr(&format!("plan deploy/web {TOO_LOW} --exit-code")).await.exits_with(7);
     assert_contains(&planned.stdout, &["blocked    deployment/web: container app would have"]);
 
@@ -57,7 +57,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
         "env": [{"name": "_JAVA_OPTIONS", "valueFrom": secret}],
     });
     let shop = World::new().manifest(map).deployment("web", 3, VALUES).with_container(&container).start().await;
-    assert_error(roll_out(&shop, TOO_LOW).await, 7, &["the memory of the Go runtime may grow to 100Mi (GOMEMLIMIT)"]);
+    roll_out(&shop, TOO_LOW).await.fails_with(7, &["the memory of the Go runtime may grow to 100Mi (GOMEMLIMIT)"]);
 
     let plan = format!("{PLAN} --limits memory=126Mi");
     let unknown = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap \

@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::{assert_contains, assert_error, roll_out, unwrapped, web};
+use super::{assert_contains, roll_out, unwrapped, web};
 
 const VERIFIED: &str = "--limits memory=100Mi --verify-startup";
 
 #[tokio::test(start_paused = true)]
 async fn unsafe_modes_are_refused_before_any_write() {
     let shop = web(3).with(&json!({"spec": {"strategy": {"type": "Recreate"}}})).start().await;
-    assert_error(roll_out(&shop, VERIFIED).await, 7, &["Recreate", "--verify-startup=replace"]);
-    assert_error(roll_out(&shop, &format!("{VERIFIED}=replace")).await, 7, &["--persist=adopt"]);
+    roll_out(&shop, VERIFIED).await.fails_with(7, &["Recreate", "--verify-startup=replace"]);
+    roll_out(&shop, &format!("{VERIFIED}=replace")).await.fails_with(7, &["--persist=adopt"]);
     for fleet_flag in ["", "--parallel=2"] {
         let plan = shop.kapr(&format!("plan deploy/web {VERIFIED} --exit-code {fleet_flag}")).await.exits_with(7);
         assert_contains(&plan.stdout, &["Recreate"]);
@@ -27,7 +27,7 @@ async fn a_requested_check_is_never_skipped_silently() {
     shop.kapr("rollout deploy/web --limits memory=100Mi --steps=1,100% --pause=10m --timeout=5s -y")
         .await
         .exits_with(5);
-    assert_error(roll_out(&shop, VERIFIED).await, 7, &["was started without --verify-startup", "kapr rollback"]);
+    roll_out(&shop, VERIFIED).await.fails_with(7, &["was started without --verify-startup", "kapr rollback"]);
 
     shop.kapr("rollback deploy/web -y").await.succeeds();
     assert_contains(&unwrapped(&roll_out(&shop, VERIFIED).await.succeeds().stdout), &["startup: passed"]);

@@ -3,9 +3,7 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::{
-    PACE, VALUES, assert_refused, assert_says, commits, files_of_last_commit, manifest, roll_out, uncommitted,
-};
+use super::{PACE, VALUES, assert_says, commits, files_of_last_commit, manifest, roll_out, uncommitted};
 use crate::command_line::{items, text};
 use crate::effort::is_full;
 use crate::world::{Ended, Shop, World};
@@ -104,16 +102,13 @@ async fn a_file_with_uncommitted_changes_is_refused() {
     let old = shop.read("web.yaml");
 
     shop.write("web.yaml", &format!("{old}# mine\n"));
-    assert_refused(
-        from_outside(&shop, "", COMMIT).await,
-        &[DIRTY, "/clone stash push --include-untracked -- web.yaml"],
-    );
+    from_outside(&shop, "", COMMIT).await.fails_with(7, &[DIRTY, "/clone stash push --include-untracked -- web.yaml"]);
     assert_eq!(shop.read("web.yaml"), format!("{old}# mine\n"));
     assert_eq!(commits(&shop), 1);
 
     // A killed `commit` leaves this behind.
     shop.write("web.yaml", &old.replace("100m", "150m"));
-    assert_refused(shop.kapr(COMMIT).await, &[DIRTY]);
+    shop.kapr(COMMIT).await.fails_with(7, &[DIRTY]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,22 +118,22 @@ async fn a_deleted_input_is_refused_whether_or_not_it_is_staged() {
     let shop = validated(web().file("patch.yaml", patch).file("kustomization.yaml", kustomization)).await;
 
     std::fs::remove_file(shop.directory.join("patch.yaml")).unwrap();
-    assert_refused(shop.kapr(COMMIT).await, &["patch.yaml has uncommitted changes"]);
+    shop.kapr(COMMIT).await.fails_with(7, &["patch.yaml has uncommitted changes"]);
 
     shop.git("add --all");
-    assert_refused(shop.kapr(COMMIT).await, &["patch.yaml has uncommitted changes"]);
+    shop.kapr(COMMIT).await.fails_with(7, &["patch.yaml has uncommitted changes"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_folder_without_a_repository_or_a_commit_is_refused() {
     let shop = validated(World::new().deployment("web", 1, VALUES)).await;
-    assert_refused(shop.kapr(COMMIT).await, &["\nfatal: not a git repository"]);
+    shop.kapr(COMMIT).await.fails_with(7, &["\nfatal: not a git repository"]);
 
     shop.git("init");
-    assert_refused(shop.kapr(COMMIT).await, &[NO_SOURCE]);
+    shop.kapr(COMMIT).await.fails_with(7, &[NO_SOURCE]);
 
     shop.git("add web.yaml");
-    assert_refused(shop.kapr(COMMIT).await, &[DIRTY]);
+    shop.kapr(COMMIT).await.fails_with(7, &[DIRTY]);
     assert_eq!(uncommitted(&shop), "A  web.yaml\n");
 }
 
@@ -177,7 +172,7 @@ async fn a_submodule_is_a_separate_repository() {
     shop.git("commit --message=Inner");
 
     assert!(shop.directory.join("inner/web.yaml").exists());
-    assert_refused(shop.kapr(COMMIT).await, &[NO_SOURCE]);
+    shop.kapr(COMMIT).await.fails_with(7, &[NO_SOURCE]);
 }
 
 #[tokio::test(start_paused = true)]

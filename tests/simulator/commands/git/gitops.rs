@@ -96,7 +96,7 @@ async fn a_revert_is_found_in_the_source_that_a_flag_names() {
     commit_by_hand(&shop, "100m", "50m");
     commit_by_hand(&shop, "50m", "100m");
 
-    let line = format!("{COMMIT} --file web.yaml --repo '{}'", shop.directory.display());
+    let line = format!("{COMMIT} --file web.yaml");
     assert_says(&shop.kapr(&line).await.succeeds(), &[REPLACED]);
     assert_file_has(&shop, "web", "100m");
 }

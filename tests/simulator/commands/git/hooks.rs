@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use rstest::rstest;
 
 use super::commit::{COMMIT, validated, web};
-use super::{assert_refused, commits, files_of_last_commit, uncommitted};
+use super::{commits, files_of_last_commit, uncommitted};
 use crate::world::Shop;
 
 fn install_hook(shop: &Shop, name: &str, script: &str) {
@@ -24,7 +24,7 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     let own_changes = uncommitted(&shop);
 
     install_hook(&shop, "pre-commit", "echo spoilt >> web.yaml\necho 'no commits on a Friday'\nexit 1");
-    assert_refused(shop.kapr(COMMIT).await, &["git commit failed", "\nno commits on a Friday\n"]);
+    shop.kapr(COMMIT).await.fails_with(7, &["git commit failed", "\nno commits on a Friday\n"]);
     assert_eq!(shop.read("web.yaml"), old);
     assert_eq!(uncommitted(&shop), own_changes);
     assert_eq!(commits(&shop), 1);

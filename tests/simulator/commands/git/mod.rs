@@ -7,6 +7,7 @@ mod gate;
 mod gitops;
 #[cfg(unix)]
 mod hooks;
+mod markers;
 mod pull_request;
 mod review;
 mod rollback;
@@ -112,16 +113,5 @@ fn words(output: &Output) -> String {
 fn assert_says(output: &Output, parts: &[&str]) {
     for part in parts {
         assert!(words(output).contains(part), "no {part:?} in:\n{}{}", output.stderr, output.stdout);
-    }
-}
-
-/// Asserts the exit code of a refusal, and one error with these parts.
-#[track_caller]
-fn assert_refused(ended: Ended, parts: &[&str]) {
-    let stderr = ended.exits_with(7).stderr;
-    assert!(stderr.starts_with("error: ") && !stderr.contains("\nerror: "), "{stderr}");
-    assert!(!stderr.contains(|character: char| character.is_control() && character != '\n'), "{stderr:?}");
-    for part in parts {
-        assert!(stderr.contains(part), "no {part:?} in:\n{stderr}");
     }
 }

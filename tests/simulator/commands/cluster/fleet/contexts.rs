@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kapr::sandbox::Fault;
 
 use super::{assert_outcomes, fleet, roll_out_all};
-use crate::commands::cluster::{assert_contains, assert_error, document, has_deployed, with_deploy_command};
+use crate::commands::cluster::{assert_contains, document, has_deployed, with_deploy_command};
 use crate::world::{Shop, values_of};
 
 /// The contexts `live` and `staging` have the same two workloads.
@@ -22,7 +22,7 @@ fn disconnect_staging(shop: &Shop) {
 #[tokio::test(start_paused = true)]
 async fn an_empty_context_is_refused_and_a_repeated_one_counts_once() {
     let shop = two_clusters().await;
-    assert_error(roll_out_all(&shop, "--contexts=staging,").await, 2, &["--contexts has an empty name"]);
+    roll_out_all(&shop, "--contexts=staging,").await.fails_with(2, &["--contexts has an empty name"]);
     assert_outcomes(roll_out_all(&shop, "--contexts=staging,staging").await, 0, &["validated"; 2]);
 }
 

@@ -1,7 +1,6 @@
 //! One plan for several workloads: their order, and what refuses them.
 
 use super::{assert_outcomes, fleet, roll_out_all};
-use crate::commands::cluster::assert_error;
 
 #[tokio::test(start_paused = true)]
 async fn a_fleet_plan_includes_the_server_dry_run() {
@@ -45,5 +44,5 @@ async fn verify_cannot_be_added_to_a_run_in_progress() {
     let start = "rollout -f all.yaml --pause=manual --min-ready=0s --yes";
     shop.kapr(start).await.exits_with(9);
 
-    assert_error(shop.kapr(&format!("{start} --verify")).await, 7, &["was started without --verify,"]);
+    shop.kapr(&format!("{start} --verify")).await.fails_with(7, &["was started without --verify,"]);
 }
