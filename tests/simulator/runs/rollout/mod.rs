@@ -1,6 +1,8 @@
 //! Rollouts: steps and approvals, and their behavior under faults, crashes, takeovers and cluster changes.
 
+mod approval;
 mod basic;
+mod crashes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
