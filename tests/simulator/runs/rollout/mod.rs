@@ -2,7 +2,10 @@
 
 mod approval;
 mod basic;
+mod cluster_changes;
 mod crashes;
+mod deleted_record;
+mod final_check;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
