@@ -5,7 +5,10 @@ mod basic;
 mod cluster_changes;
 mod crashes;
 mod deleted_record;
+mod faults;
+mod fencing;
 mod final_check;
+mod supersede;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
