@@ -1,7 +1,10 @@
 //! Rollouts: steps and approvals, and their behavior under faults, crashes, takeovers and cluster changes.
 
+mod api_load;
 mod approval;
 mod basic;
+mod boost_and_preemption;
+mod busy;
 mod cluster_changes;
 mod crashes;
 mod deleted_record;
