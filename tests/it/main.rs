@@ -34,3 +34,5 @@ mod parsers;
 mod reference;
 #[cfg(test)]
 mod runs;
+#[cfg(test)]
+mod shared_reads;
