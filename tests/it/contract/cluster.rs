@@ -10,6 +10,7 @@ use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, WatchEvent, WatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
+use tokio::task::LocalSet;
 
 use crate::support::eventually::eventually;
 
@@ -36,7 +37,7 @@ pub async fn on_sandbox(version: Version, case: &str, run: impl AsyncFnOnce(&Clu
     let clock = Arc::new(TokioClock::starting_at(start));
     let sandbox = Sandbox::start(config).await;
     let cluster = Cluster::open(sandbox.client(), case, clock, Some(sandbox)).await;
-    run(&cluster).await;
+    LocalSet::new().run_until(run(&cluster)).await;
 }
 
 pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluster)) {
@@ -52,7 +53,7 @@ pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluste
     let cluster = Cluster::open(client, case, Arc::new(SystemClock), None).await;
     // The cases for 1.34 also cover 1.33, which the sandbox does not simulate.
     assert!(cluster.minor.max(34) >= version.minor, "KAPR_TEST_KUBECONFIG names an older cluster: 1.{}", cluster.minor);
-    let outcome = std::panic::AssertUnwindSafe(run(&cluster)).catch_unwind().await;
+    let outcome = std::panic::AssertUnwindSafe(LocalSet::new().run_until(run(&cluster))).catch_unwind().await;
     // Clean up after a failure too, because leftover pods use capacity that other cases need.
     let namespaces: Api<Namespace> = Api::all(cluster.client.clone());
     let params = DeleteParams::background();

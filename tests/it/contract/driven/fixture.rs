@@ -6,37 +6,25 @@ use futures::StreamExt as _;
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::jiff::Timestamp;
 use kapr::clock::Clock;
-use kapr::cluster::KubeLifecycle;
-use kapr::cluster::client::connection::Connection;
-use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
-use kapr::core::model::pod::{PodUid, Target};
 use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::watch;
 
+use super::driver::Driver;
 use crate::contract::cluster::{Cluster, TIMEOUT, burstable, pod};
 use crate::contract::lifecycle::{force_apply, lifecycle_object, lifecycle_path, report};
-use crate::support::crashing_lifecycle::{CrashingLifecycle, run_evictions_until_stopped};
 
 /// A requester besides kapr.
 pub const OTHER_REQUESTER: &str = "second.example.com/x";
 
 pub struct DriveFixture<'a> {
     pub cluster: &'a Cluster,
-    pub target: Target,
+    name: String,
+    pub uid: String,
     /// The clock of the drivers.
     pub clock: Arc<DriverClock>,
     /// Every state of every Eviction of the namespace, in order.
     states: watch::Receiver<Vec<Value>>,
-}
-
-/// A running kapr eviction.
-pub struct Driver {
-    stop: mpsc::UnboundedSender<EvictStopReason>,
-    task: JoinHandle<EvictResult>,
-    lifecycle: Arc<CrashingLifecycle>,
 }
 
 /// The cluster's clock, which a test can slow down so that a five-second timeout of the driver outlasts [`TIMEOUT`]. It
@@ -80,10 +68,8 @@ impl<'a> DriveFixture<'a> {
     pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
         let pod = cluster.create_ready_pod(pod).await;
         let text = |value: &Value| value.as_str().expect("a string field").to_owned();
-        let target = Target {
-            name: text(&pod["metadata"]["name"]).as_str().into(),
-            uid: PodUid::new(&text(&pod["metadata"]["uid"])),
-        };
+        let name = text(&pod["metadata"]["name"]);
+        let uid = text(&pod["metadata"]["uid"]);
         let (send, states) = watch::channel(Vec::new());
         let mut events = watcher(cluster.api::<Eviction>(), watcher::Config::default()).boxed();
         // Wait for the initial list: a later one would skip the states that precede it.
@@ -94,28 +80,17 @@ impl<'a> DriveFixture<'a> {
             futures::future::ready(())
         }));
         let clock = Arc::new(DriverClock { cluster: Arc::clone(&cluster.clock), slowed_at: Mutex::default() });
-        Self { cluster, target, clock, states }
+        Self { cluster, name, uid, clock, states }
     }
 
     /// Starts evicting the pod in drive mode.
     pub fn drive(&self) -> Driver {
-        let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
-        let lifecycle = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
-        let (stop, stops) = mpsc::unbounded_channel();
-        let (clock, namespace) = (Arc::clone(&self.clock), self.cluster.namespace.clone());
-        let (targets, task_lifecycle) = ([self.target.clone()], Arc::clone(&lifecycle));
-        let task = tokio::spawn(async move {
-            run_evictions_until_stopped(
-                &*task_lifecycle,
-                &*clock,
-                &namespace,
-                &targets,
-                (Mode::Drive, stops),
-                &mut |_, _| {},
-            )
-            .await
-        });
-        Driver { stop, task, lifecycle }
+        Driver::start(self.cluster, self.clock.clone(), &self.name, None)
+    }
+
+    /// Starts evicting a deleted pod that had the same name.
+    pub fn drive_predecessor(&self) -> Driver {
+        Driver::start(self.cluster, self.clock.clone(), &self.name, Some(self.uid.clone()))
     }
 
     /// Waits until any recorded Eviction state satisfies the predicate, and returns the latest such state.
@@ -167,7 +142,7 @@ impl<'a> DriveFixture<'a> {
 
     /// Creates another requester's `EvictionRequest`.
     pub async fn request(&self, name: &str, requester: &str, intent: &str) {
-        let pod = json!({"name": self.target.name, "uid": self.target.uid});
+        let pod = json!({"name": self.name, "uid": self.uid});
         let spec = json!({"target": {"pod": pod}, "requester": requester, "intent": intent});
         let request = lifecycle_object("EvictionRequest", name, json!({"spec": spec}));
         self.cluster.create(request).await.expect("a request");
@@ -192,20 +167,6 @@ impl<'a> DriveFixture<'a> {
 
     fn request_path(&self, name: &str) -> String {
         lifecycle_path(self.cluster, &format!("evictionrequests/{name}"))
-    }
-}
-
-impl Driver {
-    pub fn interrupt(&self) {
-        self.stop.send(EvictStopReason::Interrupted { signal: 2 }).expect("the driver is running");
-    }
-
-    /// Waits for the result and asserts that no write was rejected.
-    pub async fn end(self) -> EvictResult {
-        let joined = tokio::time::timeout(TIMEOUT, self.task).await.expect("the driver finishes in time");
-        let result = joined.expect("the driver does not panic");
-        assert_eq!(self.lifecycle.refused(), Vec::<String>::new());
-        result
     }
 }
 

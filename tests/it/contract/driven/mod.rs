@@ -3,12 +3,11 @@
 //!
 //! Some cases add a second request, so that the Eviction is not garbage collected when kapr deletes its own.
 
+mod driver;
 mod fixture;
 
 use std::time::Duration;
 
-use kapr::core::eviction::outcome::{Outcome, PodEvictionOutcome};
-use kapr::core::model::pod::PodUid;
 use serde_json::{Value, json};
 
 use self::fixture::{DriveFixture, OTHER_REQUESTER, pod_with_responders, seconds_between, summary};
@@ -28,7 +27,7 @@ pub async fn a_plain_pod(cluster: &Cluster) {
     let labels = json!({EVICTOR: "responder", OTHER_REQUESTER: "requester", "kapr.dev/cli": "requester"});
     assert_eq!(initial["metadata"]["labels"], labels);
     assert_eq!(initial["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
-    assert_eq!(driver.end().await.outcome, Outcome::Evicted);
+    assert_eq!(driver.end().await["outcome"], "Evicted");
     let end = fixture.wait_for("pod-1-web D evicted").await;
     assert_eq!(fixture.summaries(), ["pod-1-web A", "pod-1-web D evicted"]);
     let report = &end["status"]["responders"][0];
@@ -62,7 +61,7 @@ pub async fn order_of_responders(cluster: &Cluster) {
         // A responder may complete without an earlier heartbeat.
         fixture.complete(name).await;
     }
-    assert_eq!(driver.end().await.outcome, Outcome::Evicted);
+    assert_eq!(driver.end().await["outcome"], "Evicted");
     let summaries = fixture.summaries();
     let expected_summaries = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
     assert_eq!(summaries[..9], expected_summaries.collect::<Vec<_>>());
@@ -80,7 +79,7 @@ pub async fn silent_responders_are_interrupted(cluster: &Cluster) {
     let heartbeat = fixture.report_as(B, |now| json!({"heartbeatTime": now})).await;
     let evictor_active = fixture.wait_for("pod-1-web XXA").await;
     assert_eq!(seconds_between(&json!(heartbeat), &evictor_active["status"]["responders"][2]["startTime"]), 1200);
-    assert_eq!(driver.end().await.outcome, Outcome::Evicted);
+    assert_eq!(driver.end().await["outcome"], "Evicted");
 }
 
 /// The active responder deletes the pod itself, then has five seconds for its final report.
@@ -109,7 +108,7 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
         } else {
             fixture.clock.catch_up();
         }
-        assert_eq!(driver.end().await.outcome, Outcome::Evicted);
+        assert_eq!(driver.end().await["outcome"], "Evicted");
         let first = if reports_completion { 'D' } else { 'X' };
         fixture.wait_for(&format!("pod-1-{name} {first}II evicted")).await;
     }
@@ -125,11 +124,9 @@ pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
     let driver = fixture.drive();
     fixture.wait_for("pod-1-web AII").await;
     let result = driver.end().await;
-    let message = "it had already terminated (Succeeded)".to_owned();
-    assert_eq!(
-        (result.outcome, &result.pods[0].outcome),
-        (Outcome::Evicted, &PodEvictionOutcome::Terminated { message })
-    );
+    assert_eq!(result["outcome"], "Evicted");
+    assert_eq!(result["pods"][0]["outcome"], "Ended");
+    assert_eq!(result["pods"][0]["message"], "it had already terminated (Succeeded)");
     let end = fixture.wait_for("pod-1-web XII evicted").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "PodTerminal");
 }
@@ -165,7 +162,7 @@ pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
     // busy node adds the time that the pod takes to end.
     let expected = if attempts == 3 { 19..40 } else { 400..620 };
     assert!(expected.contains(&wait), "{wait}");
-    assert_eq!(driver.end().await.outcome, Outcome::Evicted);
+    assert_eq!(driver.end().await["outcome"], "Evicted");
 }
 
 /// A responder declines by completing without removing the pod. If all of them do, a new Eviction starts.
@@ -181,7 +178,7 @@ pub async fn all_responders_decline(cluster: &Cluster) {
     }
     fixture.wait_for("pod-2-web AII").await;
     driver.interrupt();
-    assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
+    assert_eq!(driver.end().await["outcome"], "NotEvicted");
     fixture.wait_for("pod-2-web CII CanceledDueToNoRequesters").await;
     let expected = [
         "pod-1-web AII",
@@ -209,7 +206,7 @@ pub async fn requesters_come_and_go(cluster: &Cluster) {
     let single = fixture.until("one requester", |state| state["status"]["requesters"] == withdrawn).await;
     assert_eq!(summary(&single), "pod-1-web DAI");
     driver.interrupt();
-    assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
+    assert_eq!(driver.end().await["outcome"], "NotEvicted");
     let end = fixture.wait_for("pod-1-web DCI CanceledDueToNoRequesters").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "EvictionFailed");
     let status = fixture.request_status("second").await;
@@ -236,7 +233,7 @@ pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
     assert_eq!((&status["observedGeneration"], &status["conditions"][0]["status"]), (&json!(2), &json!("False")));
     driver.interrupt();
     // The other requester has not withdrawn, so the responder stays active.
-    assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
+    assert_eq!(driver.end().await["outcome"], "NotEvicted");
     let mut states = fixture.summaries().into_iter().filter(|line| line.starts_with("pod-2-web "));
     assert_eq!(states.next_back().as_deref(), Some("pod-2-web DAI"));
 }
@@ -248,8 +245,9 @@ pub async fn deleted_request(cluster: &Cluster) {
     let driver = fixture.drive();
     let initial = fixture.wait_for("pod-1-web AII").await;
     fixture.delete_request(initial["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
-    let message = "its eviction request was withdrawn externally".into();
-    assert_eq!(driver.end().await.pods[0].outcome, PodEvictionOutcome::NotEvicted { message });
+    let result = driver.end().await;
+    assert_eq!(result["pods"][0]["outcome"], "Stays");
+    assert_eq!(result["pods"][0]["message"], "its eviction request was withdrawn externally");
     assert!(fixture.summaries().iter().all(|line| line.starts_with("pod-1-web ")), "{:?}", fixture.summaries());
     assert!(cluster.get_pod("web").await["metadata"]["deletionTimestamp"].is_null());
 }
@@ -257,7 +255,7 @@ pub async fn deleted_request(cluster: &Cluster) {
 /// kapr drives an Eviction that a user created, and marks a second one for the same pod as invalid.
 pub async fn manually_created_evictions(cluster: &Cluster) {
     let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
-    let target = json!({"target": {"pod": {"name": "web", "uid": fixture.target.uid}}});
+    let target = json!({"target": {"pod": {"name": "web", "uid": fixture.uid}}});
     apply(cluster, "first", "user", json!({"spec": target})).await.expect("an Eviction");
     let driver = fixture.drive();
     let driven = fixture.wait_for("first AII").await;
@@ -284,14 +282,13 @@ pub async fn many_requesters(cluster: &Cluster) {
     let names = names.map(|requester| requester["name"].as_str().expect("a name")).collect::<Vec<_>>();
     assert_eq!((names.len(), names.contains(&"r50.example.com/x")), (100, false));
     driver.interrupt();
-    assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
+    assert_eq!(driver.end().await["outcome"], "NotEvicted");
 }
 
 /// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
 pub async fn a_reused_pod_name(cluster: &Cluster) {
-    let mut fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
-    fixture.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
-    assert_eq!(fixture.drive().end().await.outcome, Outcome::Evicted);
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
+    assert_eq!(fixture.drive_predecessor().end().await["outcome"], "Evicted");
     assert_eq!(fixture.summaries(), Vec::<String>::new());
     assert!(cluster.get_pod("web").await["metadata"]["deletionTimestamp"].is_null());
 }
