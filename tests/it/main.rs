@@ -33,6 +33,4 @@ mod parsers;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
-mod runs;
-#[cfg(test)]
 mod shared_reads;

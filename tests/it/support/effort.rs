@@ -28,8 +28,3 @@ pub fn env_number(name: &str) -> Option<u64> {
 pub fn write_stride() -> usize {
     if is_full() { 1 } else { 5 }
 }
-
-/// Only until the runs are ported.
-pub fn seed_count(full: u64) -> u64 {
-    if is_full() { full } else { (full / 20).max(2) }
-}

@@ -2,7 +2,6 @@
 
 pub mod cpu_load;
 #[cfg(test)]
-pub mod crashing_lifecycle;
 #[cfg(test)]
 pub mod effort;
 #[cfg(test)]
