@@ -60,6 +60,7 @@ class Cost:
     seconds: float
     cpu_seconds: float
     requests: int
+    megabytes: int
 
 
 async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, delay: float) -> None:
@@ -117,7 +118,9 @@ def measure(line: str, exit_code: int = 0) -> Cost:
     offset = AUDIT_LOG.stat().st_size
     cpu_before = cpu_of_children()
     start = time.monotonic()
-    run(line, exit_code)
+    with tempfile.NamedTemporaryFile("r") as peak:
+        run(f"/usr/bin/time --quiet -o {peak.name} -f %M {line}", exit_code)
+        megabytes = int(peak.read()) * 1024 // 10**6
     seconds = time.monotonic() - start
 
     if AUDIT_LOG.stat().st_size < offset:
@@ -125,7 +128,7 @@ def measure(line: str, exit_code: int = 0) -> Cost:
     with AUDIT_LOG.open() as log:
         log.seek(offset)
         ids = {json.loads(entry)["auditID"] for entry in log if f'"userAgent":"{agent}' in entry}
-    return Cost(seconds, cpu_of_children() - cpu_before, len(ids))
+    return Cost(seconds, cpu_of_children() - cpu_before, len(ids), megabytes)
 
 
 def write_folder(folder: Path, names: list[str]) -> list[str]:
@@ -149,7 +152,7 @@ def write_teams(names: list[str]) -> list[str]:
     return teams
 
 
-def set_up(namespace: str, count: int, has_folders: bool = False) -> None:
+def set_up(namespace: str, count: int, has_folders: bool) -> None:
     names = [f"app-{index:03}" for index in range(count)]
     Path("values.yaml").write_text("".join(RECOMMENDATION.replace("NAME", name) for name in names))
     Path("work/apps").mkdir(parents=True)
@@ -270,10 +273,18 @@ def kill_and_resume(namespace: str, count: int, flags: str) -> Cost:
     return measure(f"{KAPR} {resume} --yes", exit_code=5)
 
 
-def one_loop(count: int, server: str, kills: bool) -> dict[str, Cost]:
+def revert(flags: str) -> Cost:
+    run("git push origin resize:main")
+    run("git switch -c undo")
+    cost = measure(f"{KAPR} commit --revert main..resize --strict --yes {flags}")
+    run("git diff --quiet main")
+    return cost
+
+
+def one_loop(count: int, server: str, kills: bool, has_folders: bool) -> dict[str, Cost]:
     namespace = f"loop-{count}-{os.getpid()}"
     flags = f"-n {namespace} --server {server}"
-    set_up(namespace, count)
+    set_up(namespace, count, has_folders)
     pods = fields(namespace, "pods", "metadata.uid")
 
     costs = {"commit -f": measure(f"{KAPR} commit -f ../values.yaml --strict --yes {flags}")}
@@ -285,22 +296,16 @@ def one_loop(count: int, server: str, kills: bool) -> dict[str, Cost]:
     pace = "--parallel 20 --steps 100% --pause 0s --min-ready 0s"
     costs["rollout"] = measure(f"{KAPR} rollout --from git --yes {pace} {flags}")
     costs["commit"] = measure(f"{KAPR} commit --from git --yes {flags}")
+    costs["rollback"] = measure(f"{KAPR} rollback --from git --dry-run {flags}")
     if kills:
         costs["resume"] = kill_and_resume(namespace, count, flags)
     else:
         costs["adopt"] = adopt(flags)
+        costs["revert"] = revert(flags)
 
     if paused(namespace) or fields(namespace, "pods", "metadata.uid") != pods:
         raise SystemExit("a workload is still paused, or a pod was replaced")
     return costs
-
-
-def root_commit(count: int, server: str) -> dict[str, Cost]:
-    namespace = f"root-{count}-{os.getpid()}"
-    set_up(namespace, count, has_folders=True)
-    cost = measure(f"/usr/bin/time -o ../peak -f %M {KAPR} commit -f ../values.yaml --strict --yes -n {namespace} --server {server}")
-    print(f"peak memory: {int(Path('../peak').read_text()) * 1024 // 10**6} MB")
-    return {"commit -f": cost}
 
 
 def main() -> None:
@@ -308,7 +313,7 @@ def main() -> None:
     parser.add_argument("workloads", type=int, nargs="*", help="by default 20 and 200, or 50 and 500 with --root")
     parser.add_argument("--kill", action="store_true", help="kill adopt halfway, and run the resume that status prints")
     parser.add_argument("--charts", action="store_true", help="commit and plan 30 Helm releases instead; needs helm")
-    parser.add_argument("--root", action="store_true", help="only commit, below a root kustomization, and print the peak memory")
+    parser.add_argument("--root", action="store_true", help="put the Deployments into folders below a root kustomization")
     arguments = parser.parse_args()
     server = start_proxy()
     if arguments.charts:
@@ -322,12 +327,12 @@ def main() -> None:
         print(f"{count} workloads", flush=True)
         with tempfile.TemporaryDirectory() as directory:
             os.chdir(directory)
-            costs = root_commit(count, server) if arguments.root else one_loop(count, server, arguments.kill)
+            costs = one_loop(count, server, arguments.kill, arguments.root)
         first = first or costs
         for name, cost in costs.items():
             requests = f"{cost.requests:6} requests ({cost.requests / first[name].requests:4.1f}x)"
             cpu = f"{cost.cpu_seconds:6.2f} s of CPU ({cost.cpu_seconds / first[name].cpu_seconds:4.1f}x)"
-            print(f"{name:13}{cost.seconds:6.1f} s {requests} {cpu}", flush=True)
+            print(f"{name:13}{cost.seconds:6.1f} s {requests} {cpu} {cost.megabytes:4} MB", flush=True)
 
 
 if __name__ == "__main__":
