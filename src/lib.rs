@@ -4,20 +4,21 @@
 //! and may change in any release. docs/architecture.md describes them.
 
 #![warn(unreachable_pub)]
+#![expect(rustdoc::private_intra_doc_links, reason = "contributors read this with --document-private-items")]
 
 pub mod cli;
 pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod core;
-pub mod engine;
+mod engine;
 mod error;
 pub mod hook;
 mod http_client;
 pub mod manifest;
 pub mod metrics;
 mod program;
-pub mod render;
+mod render;
 pub mod repository;
 pub mod sandbox;
 pub mod source;

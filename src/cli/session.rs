@@ -186,7 +186,7 @@ impl Session {
     }
 
     /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.
-    pub fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
+    pub(crate) fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
         let workloads = workloads.collect::<Vec<_>>();
         if workloads.len() >= INFORMER_THRESHOLD {
             self.cluster.enable_node_informer(workloads.len());
@@ -219,7 +219,7 @@ impl Session {
     }
 
     /// The workload, if it exists. Unless the session is read-only, this may also mark its last run as persisted.
-    pub async fn find_workload(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
+    pub(crate) async fn find_workload(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
         Ok(self.preflight().find_and_mark_persisted(reference).await?)
     }
 

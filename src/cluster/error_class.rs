@@ -7,7 +7,7 @@ use crate::core::model::quota_message::is_quota_denial;
 
 /// The class of an API error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ApiErrorClass {
+pub(crate) enum ApiErrorClass {
     /// The user is not authenticated or not authorized.
     Unauthorized,
     /// Denied by a webhook, an admission policy or a quota. Not retryable.
@@ -31,7 +31,7 @@ pub enum ApiErrorClass {
 }
 
 impl ApiErrorClass {
-    pub fn of(status: &Status) -> Self {
+    pub(crate) fn of(status: &Status) -> Self {
         let message = &*status.message;
         let details = status.details.as_ref();
         let has_cause =

@@ -125,7 +125,7 @@ pub(crate) fn format_auth_error(error: &AuthError) -> String {
 }
 
 /// Formats an error and its sources, omitting repeated text.
-pub fn format_chain(error: &(dyn Error + 'static)) -> String {
+pub(crate) fn format_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = one_line(&error.to_string());
     let mut next = error.source();
     while let Some(cause) = next {
@@ -164,7 +164,7 @@ fn lowercase_first(text: &str) -> String {
 const MAX_MESSAGE_LEN: usize = 400;
 
 /// Sanitizes server text for the terminal: one truncated line, without control characters.
-pub fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len().min(MAX_MESSAGE_LEN));
     let words = text.split(|character: char| character.is_whitespace() || character.is_control());
     for word in words.filter(|word| !word.is_empty()) {

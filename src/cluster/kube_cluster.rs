@@ -139,7 +139,7 @@ impl KubeCluster {
     }
 
     /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
-    pub fn start_informers(&self, namespace: &str) {
+    pub(crate) fn start_informers(&self, namespace: &str) {
         let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
         informers.entry(namespace.to_owned()).or_insert_with(|| {
             let pods = PodInformer::new(PodsApi::new(&self.watch, namespace), self.interner.clone());
@@ -210,7 +210,7 @@ impl KubeCluster {
     }
 
     /// Gets a workload from the informer cache if there is one, otherwise from the server.
-    pub async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    pub(crate) async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         if let Some(informer) = self.workload_informer(reference)
             && let Some(workload) = informer.deployment(&reference.name).await
         {

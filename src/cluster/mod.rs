@@ -27,7 +27,7 @@ pub mod wire;
 pub mod discovery;
 pub mod errors;
 pub(crate) mod events;
-pub mod eviction;
+pub(crate) mod eviction;
 pub(crate) mod gitops;
 pub(crate) mod kube_cluster;
 pub(crate) mod persist;

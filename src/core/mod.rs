@@ -22,7 +22,7 @@ pub mod model;
 pub mod preflight;
 pub(crate) mod recommend;
 pub mod record;
-pub mod review;
+pub(crate) mod review;
 pub mod rollout;
 pub mod status;
 #[cfg(test)]

@@ -24,7 +24,7 @@ const PROMETHEUS_TIME: Duration = Duration::from_millis(1500);
 
 /// What a command knows about the sources before its run.
 #[derive(Clone, Default)]
-pub struct CpuSources {
+pub(crate) struct CpuSources {
     /// An unconfigured one is discovered. `None` if the user has not agreed to send its credentials.
     prometheus: Option<PrometheusSource>,
     usage_before_run: CurrentUsage,
@@ -38,7 +38,7 @@ impl CpuSources {
     }
 }
 
-pub struct CpuReader<'a> {
+pub(crate) struct CpuReader<'a> {
     preflight: PreflightRunner<'a>,
     sources: CpuSources,
     /// With the names of its metrics. `None` inside if there is none.

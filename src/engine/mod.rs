@@ -9,8 +9,8 @@
 pub(crate) mod adopt;
 mod all_values;
 mod analysis;
-pub mod cpu_limit;
-pub mod eviction;
+pub(crate) mod cpu_limit;
+pub(crate) mod eviction;
 pub(crate) mod final_check;
 pub(crate) mod followup;
 pub(crate) mod hazards;
@@ -19,24 +19,25 @@ mod lease;
 pub(crate) mod next_step;
 mod persist;
 mod pod_cache;
-pub mod preflight;
+pub(crate) mod preflight;
 mod recommend;
-pub mod respond;
+pub(crate) mod respond;
 pub(crate) mod rollout;
 mod shutdown;
 mod status;
 mod usage;
 
-pub use self::lease::{LeaseError, ProcessIdentity};
+pub(crate) use self::lease::LeaseError;
+pub use self::lease::ProcessIdentity;
 pub(crate) use self::persist::{pending_revision, remove_policies};
-pub use self::rollout::in_flight::InFlightByNode;
-pub use self::rollout::request::{RunRequest, Runner};
-pub use self::rollout::runner::RunError;
-pub use self::shutdown::Shutdown;
-pub use self::status::StatusReader;
+pub(crate) use self::rollout::in_flight::InFlightByNode;
+pub(crate) use self::rollout::request::{RunRequest, Runner};
+pub(crate) use self::rollout::runner::RunError;
+pub(crate) use self::shutdown::Shutdown;
+pub(crate) use self::status::StatusReader;
 pub(crate) use self::status::lease_holder;
-pub use self::usage::{query_permits, read_usage};
-pub use adopt::DeployGate;
+pub(crate) use self::usage::query_permits;
+pub(crate) use adopt::DeployGate;
 pub(crate) use journal::{AppendResult, Journal};
 
 use jiff::Timestamp;
@@ -55,7 +56,7 @@ async fn sleep_until_deadline(deadline: Option<Instant>) {
 }
 
 /// The event callback.
-pub type RunEventSink<'a> = &'a mut dyn FnMut(Timestamp, &Event);
+pub(crate) type RunEventSink<'a> = &'a mut dyn FnMut(Timestamp, &Event);
 
 /// An error that prevents a run from concluding. A rejected or failed rollout is a result, not an error.
 #[derive(Debug, thiserror::Error)]

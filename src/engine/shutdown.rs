@@ -21,7 +21,7 @@ use crate::core::record::run::outcome::StopReason;
 type Request = Option<(Instant, StopReason)>;
 
 #[derive(Clone, Debug, Default)]
-pub struct Shutdown {
+pub(crate) struct Shutdown {
     own: Arc<watch::Sender<Request>>,
     /// The requests of the enclosing scopes, which stop this one too.
     inherited: Vec<Arc<watch::Sender<Request>>>,
@@ -32,19 +32,19 @@ pub struct Shutdown {
 impl Shutdown {
     /// A scope that also stops after `timeout`. Stopping it leaves this one running.
     #[must_use]
-    pub fn child(&self, timeout: Option<Duration>) -> Self {
+    pub(crate) fn child(&self, timeout: Option<Duration>) -> Self {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let deadline = deadline.into_iter().chain(self.deadline).min();
         Self { own: Arc::default(), inherited: self.senders().cloned().collect(), deadline }
     }
 
     /// Does nothing if a stop was already requested.
-    pub fn request(&self, reason: StopReason) {
+    pub(crate) fn request(&self, reason: StopReason) {
         self.own.send_if_modified(|request| request.is_none() && request.replace((Instant::now(), reason)).is_none());
     }
 
     /// Why to stop, if that was requested.
-    pub fn reason(&self) -> Option<StopReason> {
+    pub(crate) fn reason(&self) -> Option<StopReason> {
         self.first_request().map(|(_, reason)| reason)
     }
 
@@ -54,7 +54,7 @@ impl Shutdown {
     }
 
     /// Waits until a stop is requested. Returns at once if it already is.
-    pub async fn requested(&self) -> StopReason {
+    pub(crate) async fn requested(&self) -> StopReason {
         let mut receivers = self.senders().map(|sender| sender.subscribe()).collect::<Vec<_>>();
         loop {
             if let Some(reason) = self.reason() {

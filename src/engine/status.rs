@@ -32,7 +32,7 @@ const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The clients for reading status.
-pub struct StatusReader<'a, S> {
+pub(crate) struct StatusReader<'a, S> {
     pub cluster: &'a KubeCluster,
     pub store: &'a S,
     pub clock: &'a dyn Clock,
@@ -54,7 +54,7 @@ pub(crate) type StatusCallback<'a> =
 
 impl<S: Store + Sync> StatusReader<'_, S> {
     /// The status of an existing workload.
-    pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
+    pub(crate) async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let mut status = self.read(workload).await?;
         Box::pin(self.diagnose(&mut status, workload)).await;
         Ok(status)
@@ -111,7 +111,7 @@ impl<S: Store + Sync> StatusReader<'_, S> {
     }
 
     /// Calls `show` with a new snapshot after every change, until `show` returns `ControlFlow::Break`.
-    pub async fn watch(&self, workload: WorkloadView, show: StatusCallback<'_>) -> Result<(), EngineError> {
+    pub(crate) async fn watch(&self, workload: WorkloadView, show: StatusCallback<'_>) -> Result<(), EngineError> {
         let (reference, owner) = (workload.reference.clone(), RecordOwner::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
         let mut cache = PodCache::new(workload);

@@ -37,7 +37,7 @@ const MAX_PROBED_SPAN: Duration = Duration::from_hours(5 * 24);
 const PARTIAL_RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 
 /// The permits that apply the limit across the concurrent runs of a fleet.
-pub const fn query_permits() -> Semaphore {
+pub(crate) const fn query_permits() -> Semaphore {
     Semaphore::const_new(CONCURRENCY)
 }
 
@@ -225,7 +225,7 @@ fn unavailable(error: MetricsError) -> PreflightError {
 }
 
 /// Sends the reader's queries. `connect` gets the namespace of a query, or an empty string if it spans several.
-pub async fn read_usage(
+async fn read_usage(
     mut reader: UsageReader<'_>,
     connect: impl Fn(&str) -> Result<Prometheus, MetricsError>,
     permits: &Semaphore,

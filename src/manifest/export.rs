@@ -105,7 +105,7 @@ pub struct Export<'a> {
 
 impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
-    pub fn strategic_merge_patch(&self, unchanged: UnchangedContainers) -> Json {
+    pub(crate) fn strategic_merge_patch(&self, unchanged: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         // `Named` is used for kustomize, so omit the namespace: the patch's `target` selects the workload, and a base
         // often has no namespace.
@@ -125,7 +125,7 @@ impl Export<'_> {
     }
 
     /// The recommendation file itself (docs/reference/recommendation.md).
-    pub fn recommendation_file(&self) -> Json {
+    pub(crate) fn recommendation_file(&self) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         let entry = |(name, values): (&String, &Resources)| {
             let mut entry = json!({"name": name});
@@ -194,7 +194,7 @@ impl Export<'_> {
 
     /// Helm values. `paths` maps a container to the dotted path of its resources. The default is `resources`, or
     /// `CONTAINER.resources` if there are several containers.
-    pub fn helm_values(&self, paths: &BTreeMap<String, String>) -> Json {
+    pub(crate) fn helm_values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
         for (name, values) in containers {
@@ -238,7 +238,7 @@ pub fn component(exports: &[Export<'_>], namesakes: &BTreeSet<WorkloadRef>) -> J
 
 /// Whether a live workload, as JSON, is known not to be managed by client-side `kubectl apply`. kubectl gives the fields
 /// of such an apply to the next server-side manager, and then removes those that the applied file omits.
-pub fn accepts_partial_apply(workload: &str) -> bool {
+pub(crate) fn accepts_partial_apply(workload: &str) -> bool {
     serde_json::from_str::<Json>(workload).is_ok_and(|workload| {
         workload["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].is_null()
     })
@@ -246,7 +246,7 @@ pub fn accepts_partial_apply(workload: &str) -> bool {
 
 /// The field manager for a server-side apply of these exports. An apply removes the fields that its manager set before
 /// and now omits, so each set of values has a manager of its own.
-pub fn field_manager(exports: &[Export<'_>]) -> String {
+pub(crate) fn field_manager(exports: &[Export<'_>]) -> String {
     let mut digest = Sha256::new();
     for export in exports {
         digest.update(export.strategic_merge_patch(UnchangedContainers::Omitted).to_string());

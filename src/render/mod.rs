@@ -7,7 +7,7 @@ pub(crate) mod adopt;
 pub(crate) mod analysis;
 mod command_label;
 pub(crate) mod commit_message;
-pub mod connection_flags;
+pub(crate) mod connection_flags;
 pub(crate) mod control;
 pub(crate) mod decreases;
 pub(crate) mod deploy;
@@ -25,7 +25,7 @@ pub(crate) mod recommend;
 pub(crate) mod report;
 pub(crate) mod respond;
 pub(crate) mod review;
-pub mod rollout;
+pub(crate) mod rollout;
 mod spreadsheet;
 pub(crate) mod states;
 pub(crate) mod status;
@@ -71,7 +71,7 @@ pub trait Reporter<E = Event>: Send {
 }
 
 /// The interval of `Reporter::tick`, which is also the live view's minimum redraw interval.
-pub const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 
 /// The output streams.
 pub struct Streams {

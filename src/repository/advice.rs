@@ -44,7 +44,7 @@ pub struct Advice {
 
 impl Repository {
     /// What the user can do about an `error` that `place` returned for the same arguments.
-    pub fn advise(
+    pub(crate) fn advise(
         &self,
         workload: &WorkloadRef,
         live: &LiveSource,

@@ -212,7 +212,7 @@ impl Files {
     }
 
     /// The final target, if `name` is a symbolic link or a path through one.
-    pub fn link_target(&self, name: &str) -> Option<&str> {
+    pub(crate) fn link_target(&self, name: &str) -> Option<&str> {
         self.links.get(name).map(String::as_str)
     }
 
@@ -297,7 +297,7 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The text of a file; empty if it is missing. The actions of a `.gotmpl` file are masked, so that it parses.
-    pub fn masked_text(&self, name: &str) -> Cow<'a, str> {
+    pub(crate) fn masked_text(&self, name: &str) -> Cow<'a, str> {
         let text = self.text(name).unwrap_or_default();
         if is_gotmpl(name) { Cow::Owned(gotmpl::masked(&text)) } else { text }
     }

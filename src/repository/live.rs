@@ -65,7 +65,7 @@ pub struct GitOpsOwner {
 
 impl GitOpsOwner {
     /// The owner that deploys `object`, according to the object's labels and annotations.
-    pub fn owner_of(object: &Value) -> Option<Self> {
+    pub(crate) fn owner_of(object: &Value) -> Option<Self> {
         Self::of_deployer(Deployer::of(&object["metadata"])?)
     }
 
@@ -75,7 +75,7 @@ impl GitOpsOwner {
     }
 
     /// The identity of an object that is itself an owner.
-    pub fn from_object(object: &Value) -> Option<Self> {
+    pub(crate) fn from_object(object: &Value) -> Option<Self> {
         let namespace = json::namespace(object).map(str::to_owned);
         Some(Self { kind: OwnerKind::of(object)?, namespace, name: json::name(object).to_owned() })
     }

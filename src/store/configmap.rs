@@ -68,7 +68,7 @@ impl KubeStore {
 
     /// Replaces the system clock.
     #[must_use]
-    pub fn with_clock(self, now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_clock(self, now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
         Self { now: Arc::new(now), ..self }
     }
 
@@ -78,7 +78,7 @@ impl KubeStore {
     }
 
     /// Starts an informer for the records of a namespace.
-    pub fn start_informer(&self, namespace: &str) {
+    pub(crate) fn start_informer(&self, namespace: &str) {
         let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         if caches.contains_key(namespace) {
             return;

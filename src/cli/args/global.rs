@@ -209,12 +209,12 @@ pub struct OutputFlags {
 
 impl OutputFlags {
     /// Applies `--no-headers` to a rendered table.
-    pub fn apply_no_headers(&self, table: String) -> String {
+    pub(crate) fn apply_no_headers(&self, table: String) -> String {
         if self.no_headers { table.split_inclusive('\n').skip(1).collect() } else { table }
     }
 
     /// The verbosity: `-v` counts 1, `-vv` 2, `-v=6` 6.
-    pub fn verbosity_level(&self) -> u8 {
+    pub(crate) fn verbosity_level(&self) -> u8 {
         self.verbosity.iter().fold(0, |sum, each| sum.saturating_add(*each))
     }
 }

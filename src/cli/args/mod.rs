@@ -16,7 +16,7 @@ pub(crate) mod recommendation;
 pub(crate) mod repeated;
 pub(crate) mod resources;
 pub(crate) mod rollout;
-pub mod selection;
+pub(crate) mod selection;
 pub(crate) mod selector;
 pub(crate) mod values_path;
 pub(crate) mod workload;

@@ -14,19 +14,19 @@ use crate::core::eviction::objects::EvictionView;
 
 /// An Eviction that names the responder.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Assignment {
+pub(crate) struct Assignment {
     pub namespace: Box<str>,
     pub eviction: EvictionView,
 }
 
 /// The client for a responder's assignments.
 #[derive(Clone)]
-pub struct KubeAssignments {
+pub(crate) struct KubeAssignments {
     watch: Client,
 }
 
 impl KubeAssignments {
-    pub fn new(connection: &Connection) -> Self {
+    pub(crate) fn new(connection: &Connection) -> Self {
         Self { watch: connection.watch.clone() }
     }
 

@@ -1,6 +1,6 @@
 //! The interface to `lifecycle.k8s.io` and the eviction subresource. Decisions belong in `core::eviction`.
 
-pub mod assignments;
+pub(crate) mod assignments;
 pub(crate) mod client;
 pub(crate) mod convert;
 pub(crate) mod nodes;
@@ -24,7 +24,7 @@ use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::write::Write;
 
 /// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
-pub trait Lifecycle {
+pub(crate) trait Lifecycle {
     /// Whether the cluster serves the lifecycle API.
     fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
 
@@ -65,7 +65,7 @@ pub trait Lifecycle {
 
 /// A pod filter within a namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct TargetPodFilter {
+pub(crate) struct TargetPodFilter {
     /// A label selector; empty for all.
     pub labels: String,
     /// Restricts the selection to this pod name.
@@ -74,7 +74,7 @@ pub struct TargetPodFilter {
 
 /// The response to a write.
 #[derive(Debug)]
-pub enum LifecycleWriteResult {
+pub(crate) enum LifecycleWriteResult {
     /// The `EvictionRequest` after a successful write.
     Request(RequestView),
     /// The `Eviction` after a successful write.

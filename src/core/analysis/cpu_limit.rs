@@ -39,7 +39,7 @@ pub(crate) struct CpuSample {
 
 /// By pod name and container.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct CpuSamples(BTreeMap<Box<str>, BTreeMap<Box<str>, CpuSample>>);
+pub(crate) struct CpuSamples(BTreeMap<Box<str>, BTreeMap<Box<str>, CpuSample>>);
 
 /// The request for the samples of a run's pods.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,16 +8,16 @@
 //! Start with [`evaluator`]. [`usage`] reads days of history instead of minutes, and [`caveat`] says what a check left open.
 
 pub(crate) mod auto;
-pub mod caveat;
+pub(crate) mod caveat;
 pub(crate) mod choice;
-pub mod cpu_limit;
+pub(crate) mod cpu_limit;
 pub mod evaluator;
 pub(crate) mod evaluators;
 pub(crate) mod http;
 pub mod measurement;
 pub mod policy;
 pub(crate) mod preflight;
-pub mod query_trial;
+pub(crate) mod query_trial;
 pub mod series;
 pub mod source;
 pub mod state;

@@ -228,7 +228,7 @@ impl Default for AnalysisPolicy {
 
 impl AnalysisPolicy {
     /// Whether every setting has its default, so that serialization can skip it.
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
@@ -243,7 +243,7 @@ impl AnalysisPolicy {
             .then_some(self.on_inconclusive)
     }
 
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         !self.evaluators.is_empty()
     }
 

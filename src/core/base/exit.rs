@@ -50,7 +50,7 @@ impl Exit {
     }
 
     /// The exit with this code. An unknown code is `Unexpected`.
-    pub fn from_code(code: u8) -> Self {
+    pub(crate) fn from_code(code: u8) -> Self {
         Self::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::Unexpected)
     }
 

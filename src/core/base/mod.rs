@@ -7,7 +7,7 @@ pub(crate) mod did_you_mean;
 pub(crate) mod digest;
 pub mod exit;
 pub(crate) mod json;
-pub mod level;
+pub(crate) mod level;
 pub(crate) mod name_list;
 pub(crate) mod quote;
 pub(crate) mod time;

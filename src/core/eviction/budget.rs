@@ -8,7 +8,7 @@ use crate::core::model::workload::disruption_budget::sync_remedy;
 /// A `PodDisruptionBudget`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct BudgetView {
+pub(crate) struct BudgetView {
     pub name: String,
     /// `status.currentHealthy`.
     pub healthy: i64,

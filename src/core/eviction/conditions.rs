@@ -23,7 +23,7 @@ impl Conditions {
         self.failed.as_ref().is_some_and(|condition| condition.is_true)
     }
 
-    pub fn is_evicted(&self) -> bool {
+    pub(crate) fn is_evicted(&self) -> bool {
         self.evicted.as_ref().is_some_and(|condition| condition.is_true)
     }
 

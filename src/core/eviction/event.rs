@@ -18,7 +18,7 @@ use crate::core::model::suggestion::Hint;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
-pub enum Event {
+pub(crate) enum Event {
     Started(Started),
     /// A pod's eviction changed.
     Pod(Box<PodEvent>),
@@ -38,7 +38,7 @@ pub enum Event {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Started {
+pub(crate) struct Started {
     pub context: Option<String>,
     pub namespace: String,
     pub operator: String,
@@ -53,7 +53,7 @@ pub struct Started {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PodEvent {
+pub(crate) struct PodEvent {
     /// Set if the command spans several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
@@ -80,7 +80,7 @@ impl PodEvent {
 /// Details of a blocked eviction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Blocked {
+pub(crate) struct Blocked {
     /// Rejected attempts so far.
     pub attempts: u32,
     /// When the first rejection was observed.

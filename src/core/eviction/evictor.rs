@@ -33,7 +33,7 @@ const HELD_MESSAGE: &str = "waiting for ready pods before the deletion";
 
 /// The response of the eviction subresource.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EvictResponse {
+pub(crate) enum EvictResponse {
     /// The pod is being deleted.
     Accepted,
     /// The pod no longer exists.

@@ -17,34 +17,34 @@
 //! forces conflicts.
 
 pub(crate) mod availability;
-pub mod budget;
+pub(crate) mod budget;
 pub(crate) mod cache;
 pub(crate) mod command;
 pub mod conditions;
 pub(crate) mod controller;
-pub mod event;
-pub mod evictor;
+pub(crate) mod event;
+pub(crate) mod evictor;
 pub(crate) mod in_memory;
 pub(crate) mod job;
 pub(crate) mod metadata;
-pub mod mode;
+pub(crate) mod mode;
 pub mod objects;
-pub mod off_target;
+pub(crate) mod off_target;
 pub(crate) mod order;
-pub mod outcome;
-pub mod owner;
+pub(crate) mod outcome;
+pub(crate) mod owner;
 pub(crate) mod pending;
-pub mod places;
-pub mod pod_state;
+pub(crate) mod places;
+pub(crate) mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;
 pub mod respond;
-pub mod responder_failure;
+pub(crate) mod responder_failure;
 pub(crate) mod selection;
 pub(crate) mod status;
-pub mod surge;
+pub(crate) mod surge;
 pub(crate) mod verdict;
-pub mod write;
+pub(crate) mod write;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use serde::Serialize;
 /// How evictions are driven.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Mode {
+pub(crate) enum Mode {
     /// kapr creates requests, and the cluster's controllers process them.
     Request,
     /// kapr also acts as the controllers.

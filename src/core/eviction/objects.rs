@@ -241,7 +241,7 @@ impl EvictionView {
         self.conditions.is_final()
     }
 
-    pub fn active_responder(&self) -> Option<&ResponderView> {
+    pub(crate) fn active_responder(&self) -> Option<&ResponderView> {
         self.responders.iter().find(|responder| responder.state == ResponderState::Active)
     }
 

@@ -13,7 +13,7 @@ use crate::core::model::resources::{ContainerResources, Setting, format_values};
 
 /// The values that the new pods of a workload must have.
 #[derive(Clone, Debug)]
-pub struct ExpectedValues {
+pub(crate) struct ExpectedValues {
     pub controller: ControllerRef,
     pub values: ContainerResources,
     /// The pods from before the first eviction.

@@ -16,7 +16,7 @@ use crate::core::model::suggestion::{Hint, Suggestion};
 /// The outcome for one pod.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "outcome", rename_all_fields = "camelCase")]
-pub enum PodEvictionOutcome {
+pub(crate) enum PodEvictionOutcome {
     /// The pod is gone.
     Evicted,
     /// Its containers have terminated, but the object still exists.
@@ -38,7 +38,7 @@ pub enum PodEvictionOutcome {
 
 impl PodEvictionOutcome {
     /// Whether the pod is gone or has terminated.
-    pub const fn is_evicted(&self) -> bool {
+    pub(crate) const fn is_evicted(&self) -> bool {
         matches!(self, Self::Evicted | Self::Terminated { .. })
     }
 
@@ -54,7 +54,7 @@ impl PodEvictionOutcome {
         }
     }
 
-    pub fn message(&self) -> Hint {
+    pub(crate) fn message(&self) -> Hint {
         match self {
             Self::Evicted | Self::Terminating { deadline: None } => Hint::default(),
             Self::Terminating { deadline: Some(deadline) } => format!("grace period until {deadline}").into(),
@@ -67,7 +67,7 @@ impl PodEvictionOutcome {
 /// The reason the command stopped early.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
-pub enum EvictStopReason {
+pub(crate) enum EvictStopReason {
     Interrupted {
         signal: i32,
     },
@@ -85,7 +85,7 @@ pub enum EvictStopReason {
 /// The last event, and the last line of `-o json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct EvictResult {
+pub(crate) struct EvictResult {
     pub outcome: Outcome,
     /// The process's exit code (docs/reference/exit-codes.md).
     pub exit_code: u8,
@@ -106,7 +106,7 @@ pub struct EvictResult {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// Every pod was evicted.
     Evicted,
     /// Some pods were not evicted or are still terminating.
@@ -116,7 +116,7 @@ pub enum Outcome {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct PodResult {
+pub(crate) struct PodResult {
     /// Set if the command spans several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 /// The fields of an owner that bound an eviction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct OwnerView {
+pub(crate) struct OwnerView {
     /// `None` for a kind that kapr does not know.
     pub replicas: Option<usize>,
     /// For a ReplicaSet with replicas, those of its Deployment or Argo Rollout, from an annotation.

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// The state of a pod's eviction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub enum PodState {
+pub(crate) enum PodState {
     /// Waiting for other pods to be evicted first.
     Queued,
     /// With `--surge`, waiting for its replacement.

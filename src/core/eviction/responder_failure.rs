@@ -15,7 +15,7 @@ use crate::core::eviction::order::EVICTOR;
 use crate::core::record::stored_text::responders::is_failure_report;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct ResponderFailure {
+pub(crate) struct ResponderFailure {
     pub pod: Box<str>,
     pub responder: Box<str>,
     pub message: Box<str>,

@@ -10,7 +10,7 @@ use crate::core::model::pod::Target;
 
 /// One request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Write {
+pub(crate) enum Write {
     /// As requester: create an `EvictionRequest` with intent `Eviction`.
     CreateRequest { name: Box<str>, target: Target },
     /// As requester: set the intent.
@@ -59,7 +59,7 @@ impl Write {
 
 /// A reference to an existing object. The UID prevents a write to another object with the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionObjectRef {
+pub(crate) struct EvictionObjectRef {
     pub name: Box<str>,
     pub uid: Box<str>,
     /// The resourceVersion precondition. Only with one does a server-side apply take over other managers' fields.
@@ -80,7 +80,7 @@ impl From<&RequestView> for EvictionObjectRef {
 
 /// The metadata and target of an `Eviction`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionMetadata {
+pub(crate) struct EvictionMetadata {
     pub name: Box<str>,
     pub target: Target,
     /// Only the labels that the controller owns.
@@ -90,7 +90,7 @@ pub struct EvictionMetadata {
 
 /// All status fields of an `Eviction` that the controller owns. Server-side apply removes omitted fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionStatusPatch {
+pub(crate) struct EvictionStatusPatch {
     pub observed_generation: i64,
     pub conditions: Conditions,
     pub requesters: Vec<Requester>,
@@ -115,26 +115,26 @@ pub struct ResponderReport {
 
 /// The next write of a state machine, and when to requeue it if no event arrives.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct EvictionAction {
+pub(crate) struct EvictionAction {
     pub write: Option<Write>,
     pub requeue_at: Option<Timestamp>,
 }
 
 impl EvictionAction {
-    pub const fn write(write: Write) -> Self {
+    pub(crate) const fn write(write: Write) -> Self {
         Self { write: Some(write), requeue_at: None }
     }
 
-    pub const fn wait_until(at: Timestamp) -> Self {
+    pub(crate) const fn wait_until(at: Timestamp) -> Self {
         Self { write: None, requeue_at: Some(at) }
     }
 
-    pub const fn nothing() -> Self {
+    pub(crate) const fn nothing() -> Self {
         Self { write: None, requeue_at: None }
     }
 
     /// This action if it has a write. Otherwise `other`'s write, with the earlier of the two requeue times.
-    pub fn or(self, other: impl FnOnce() -> Self) -> Self {
+    pub(crate) fn or(self, other: impl FnOnce() -> Self) -> Self {
         if self.write.is_some() {
             return self;
         }

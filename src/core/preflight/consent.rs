@@ -8,7 +8,7 @@ pub(crate) struct ConsentFlags {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ConsentDecision {
+pub(crate) enum ConsentDecision {
     No,
     Yes,
     /// Also allows asking the lease holder to stop.
@@ -17,7 +17,7 @@ pub enum ConsentDecision {
 
 /// The lease holder that may be superseded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SupersedeScope {
+pub(crate) enum SupersedeScope {
     AnyHolder,
     /// The holder that the prompt named.
     Named(String),

@@ -6,16 +6,16 @@
 mod analysis;
 pub(crate) mod argo;
 mod autoscaling;
-pub mod branch;
+pub(crate) mod branch;
 pub mod capacity;
-pub mod consent;
+pub(crate) mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
-pub mod hand_resize;
-pub mod hazards;
+pub(crate) mod hand_resize;
+pub(crate) mod hazards;
 pub(crate) mod in_place;
 pub(crate) mod limit_range;
-pub mod next_pod;
+pub(crate) mod next_pod;
 
 pub(crate) mod oom_raise;
 pub(crate) mod operator;
@@ -30,7 +30,7 @@ pub(crate) mod runtime;
 pub(crate) mod safety;
 mod selection;
 pub(crate) mod start_decision;
-pub mod startup;
+pub(crate) mod startup;
 pub(crate) mod throttle_raise;
 mod usage;
 pub(crate) mod warnings;
@@ -207,7 +207,7 @@ impl PreflightReport {
     }
 
     /// Whether a run would do anything.
-    pub fn has_work(&self, spec: &RunSpec) -> bool {
+    pub(crate) fn has_work(&self, spec: &RunSpec) -> bool {
         let is_persisted = match spec.policy.persist {
             Persist::None => true,
             Persist::Adopt => self.workload.new_pods_have(spec.recommendation.containers()),
@@ -369,7 +369,7 @@ impl PreflightReport {
     }
 
     /// The run's first entry. [`first_entries`] sets `run` and `supersedes`, which are only known under the lease.
-    pub fn run_started_entry(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
+    pub(crate) fn run_started_entry(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
         let mut template = self.workload.template.clone();
         template.retain(|name, _| spec.recommendation.containers().contains_key(name));
         RunStarted {

@@ -67,7 +67,7 @@ pub enum Object {
 
 /// The API server's answer to a dry run.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer<T> {
+pub(crate) enum Answer<T> {
     Admitted(T),
     /// With the reason of the policy or of validation.
     Rejected(String),
@@ -81,7 +81,7 @@ pub enum Answer<T> {
 
 /// One object, dry-run with the future values and with today's.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DryRuns<T> {
+pub(crate) struct DryRuns<T> {
     /// The containers of the future object, as sent.
     pub sent: ContainerResources,
     pub future: Answer<T>,

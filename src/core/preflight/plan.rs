@@ -202,7 +202,7 @@ impl Plan {
     }
 
     /// The effective resources of each selected pod before and after the resize, for the capacity checks.
-    pub fn pod_resizes(&self) -> Vec<PodResize> {
+    pub(crate) fn pod_resizes(&self) -> Vec<PodResize> {
         let selected = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
         let change = |pod: &PodPlan| PodResize {
             uid: pod.uid.clone(),
@@ -298,7 +298,7 @@ impl Plan {
     }
 
     /// The indices of the pods to resize, grouped by identical resources and changes. One dry run covers a group.
-    pub fn shapes(&self) -> Vec<Vec<usize>> {
+    pub(crate) fn shapes(&self) -> Vec<Vec<usize>> {
         let mut shapes = BTreeMap::<_, Vec<usize>>::new();
         for (index, pod) in self.pods.iter().enumerate() {
             if let Some(eligible) = pod.to_resize() {

@@ -15,7 +15,7 @@ use crate::core::record::persist::TemplateResources;
 use crate::core::record::startup::trial_blocker::TrialBlocker;
 use crate::core::record::startup::{StartupMode, trial};
 
-pub const NOT_TESTED: &str =
+pub(crate) const NOT_TESTED: &str =
     "startup was not tested with the new limit; --verify-startup checks that a new pod can start with it";
 
 /// Inline volume types that only one node can mount read-write.
@@ -169,7 +169,7 @@ pub(crate) fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget)
 }
 
 /// What the check will do, for `plan` and the prompt.
-pub const fn description(mode: StartupMode) -> &'static str {
+pub(crate) const fn description(mode: StartupMode) -> &'static str {
     match mode {
         StartupMode::Pod => {
             "a trial pod is started with the new values first; it runs the real program but receives no Service traffic"
@@ -215,7 +215,7 @@ impl Serialize for StartupWarning {
 }
 
 /// The warning for the prompt: downtime in `replace` mode, or untested startup if there is no check.
-pub fn warning(
+pub(crate) fn warning(
     mode: Option<StartupMode>,
     workload: &WorkloadView,
     values: &ContainerResources,

@@ -47,7 +47,7 @@ impl Warnings {
 
 impl PreflightReport {
     /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
-    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<Hint> {
+    pub(crate) fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<Hint> {
         let mut warnings = Warnings::default();
         self.add_side_effects(spec, &mut warnings);
         warnings.into_texts()

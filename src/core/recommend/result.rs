@@ -224,7 +224,7 @@ impl WorkloadRecommendation {
     }
 
     /// A rollout of the recommendation with default settings.
-    pub fn run_spec(&self) -> Option<RunSpec> {
+    pub(crate) fn run_spec(&self) -> Option<RunSpec> {
         Some(RunSpec {
             branch: None,
             has_explicit_pace: false,

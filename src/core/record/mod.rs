@@ -3,11 +3,11 @@
 //! Start with [`journal`], which has the entries and their replay. [`run`], [`startup`] and [`persist`] have the settings
 //! and states in them. [`standing`] and [`evidence`] draw the conclusions.
 
-pub mod evidence;
+pub(crate) mod evidence;
 pub mod journal;
 pub mod lease;
 pub mod persist;
 pub mod run;
-pub mod standing;
+pub(crate) mod standing;
 pub mod startup;
 pub(crate) mod stored_text;

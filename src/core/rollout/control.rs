@@ -388,7 +388,11 @@ pub(crate) fn is_persisted(run: &Run, workload: &WorkloadView) -> bool {
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
-pub fn check_preemption(capacity: &RollbackCapacity, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
+pub(crate) fn check_preemption(
+    capacity: &RollbackCapacity,
+    run: &Run,
+    allow_preemption: bool,
+) -> Result<(), ControlError> {
     match &capacity.preemption {
         Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
             Err(ControlError::WouldPreempt { message: message.clone() })

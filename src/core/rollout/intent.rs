@@ -15,7 +15,7 @@ use crate::core::record::journal::{Entry, Record, RunStarted, Takeover};
 use crate::core::rollout::run_result::RunResult;
 
 #[derive(Clone, Debug)]
-pub enum RunIntent {
+pub(crate) enum RunIntent {
     /// Starts a run, or resumes an unfinished one of the same revision.
     Start(Box<RunStarted>),
     Control(ControlIntent),
@@ -53,7 +53,7 @@ impl From<PreflightError> for Declined {
 impl RunIntent {
     /// Decided under the lease, because the record may have changed since preflight. `by` is the `user@host` that
     /// requests the operation.
-    pub fn first_entries(
+    pub(crate) fn first_entries(
         &self,
         record: &Record,
         workload: &WorkloadRef,

@@ -4,17 +4,17 @@
 //! record what a command asks for, and [`fleet`] schedules many workloads. [`adopt`] takes the values into the template.
 //! After it, [`final_check`] gives the [`outcome`]. [`undo`] says how a change is taken back.
 
-pub mod adopt;
+pub(crate) mod adopt;
 pub(crate) mod command_outcome;
-pub mod control;
+pub(crate) mod control;
 pub(crate) mod effect;
-pub mod event;
-pub mod final_check;
-pub mod fleet;
-pub mod intent;
+pub(crate) mod event;
+pub(crate) mod final_check;
+pub(crate) mod fleet;
+pub(crate) mod intent;
 pub mod machine;
 pub mod observation;
-pub mod outcome;
-pub mod run_result;
-pub mod undo;
-pub mod wait_reason;
+pub(crate) mod outcome;
+pub(crate) mod run_result;
+pub(crate) mod undo;
+pub(crate) mod wait_reason;

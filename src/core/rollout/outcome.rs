@@ -132,7 +132,7 @@ impl Outcome {
         throttling.as_deref()
     }
 
-    pub const fn awaits_approval(&self) -> bool {
+    pub(crate) const fn awaits_approval(&self) -> bool {
         matches!(self, Self::Unfinished(StopReason::AwaitingApproval { .. }))
     }
 

@@ -4,15 +4,15 @@
 //! It decides what needs attention, and what to run next. Start with [`Status`]. [`followup`] judges whether a cut has
 //! held up, and `report` sums up the runs.
 
-pub mod followup;
+pub(crate) mod followup;
 pub mod history;
 pub(crate) mod next_step;
 pub(crate) mod overview;
 pub(crate) mod remedy;
 pub(crate) mod report;
-pub mod reports;
+pub(crate) mod reports;
 pub(crate) mod throttling;
-pub mod trouble;
+pub(crate) mod trouble;
 pub(crate) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -63,7 +63,7 @@ const REACTION_TIME: Duration = Duration::from_secs(2);
 
 /// Tells the deploy command when the workload is held and applying its manifest is safe.
 #[derive(Clone, Debug, Default)]
-pub struct DeployGate {
+pub(crate) struct DeployGate {
     /// Whether applying the manifest is safe; `None` until that is known.
     readiness: watch::Sender<Option<bool>>,
     cancelled: watch::Sender<bool>,
@@ -71,7 +71,7 @@ pub struct DeployGate {
 
 impl DeployGate {
     /// Waits until it is known whether applying the manifest replaces no pod.
-    pub async fn ready(&self) -> bool {
+    pub(crate) async fn ready(&self) -> bool {
         self.readiness.subscribe().wait_for(Option::is_some).await.is_ok_and(|ready| *ready == Some(true))
             && !self.is_cancelled()
     }
@@ -90,7 +90,7 @@ impl DeployGate {
     }
 
     /// Cancels the wait for the manifest.
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         self.cancelled.send_replace(true);
     }
 

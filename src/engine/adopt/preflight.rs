@@ -28,7 +28,7 @@ use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// How a workload of `adopt` was selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Selected {
+pub(crate) enum Selected {
     /// By a label or a file.
     Implicitly,
     /// By its name, in a file or in several clusters.
@@ -36,7 +36,7 @@ pub enum Selected {
     ByName,
 }
 
-pub enum AdoptionCheck {
+pub(crate) enum AdoptionCheck {
     Ready(Box<Adoptable>),
     /// It is not held, and need not be. `lacks_values` is set if its template lacks values that stand.
     LeftOut {
@@ -57,7 +57,7 @@ pub enum AdoptionCheck {
 impl PreflightRunner<'_> {
     /// Runs the preflight checks of the `adopt` command. A refusal ends that command, so only a workload that needs a hold
     /// is refused, or a named one with nothing to keep or without a deploy. `left_out` has values that the manifest lacks.
-    pub async fn check_adoption(
+    pub(crate) async fn check_adoption(
         &self,
         reference: &WorkloadRef,
         options: AdoptOptions,

@@ -9,7 +9,7 @@ mod tasks;
 mod watches;
 
 pub(crate) use self::namespaces::{NamespaceEviction, evict_all};
-pub use self::tasks::EvictionTasks;
+pub(crate) use self::tasks::EvictionTasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::core::eviction::surge::route::Route;
 use crate::core::model::pod::{PodUid, Target};
 
 /// Receives the events of one `evict` call.
-pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
+pub(crate) type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 
 /// How long the cluster's eviction controllers may leave work pending before they are assumed absent.
 pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs evictions in one namespace.
-pub struct EvictionRunner<'a, L> {
+pub(crate) struct EvictionRunner<'a, L> {
     /// The client for pods and `lifecycle.k8s.io` objects.
     pub lifecycle: &'a L,
     pub clock: &'a dyn Clock,
@@ -51,23 +51,24 @@ pub struct EvictionRunner<'a, L> {
 }
 
 /// What `--surge` has planned for the pods of Deployments.
-pub struct SurgePlan {
+pub(crate) struct SurgePlan {
     pub(crate) routes: BTreeMap<PodUid, Route>,
     pub(crate) router: Arc<router::Router>,
 }
 
 /// Asks whether these pods follow, although a responder has failed for another one.
-pub type FailureQuestion = Box<dyn Fn(ResponderFailure, Vec<Box<str>>) -> BoxFuture<'static, bool> + Send + Sync>;
+pub(crate) type FailureQuestion =
+    Box<dyn Fn(ResponderFailure, Vec<Box<str>>) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// What becomes of the other pods of a workload after a responder has failed.
-pub enum OnResponderFailure {
+pub(crate) enum OnResponderFailure {
     Continue,
     Stop,
     Ask(FailureQuestion),
 }
 
 /// The pods to evict, and how.
-pub struct EvictionSpec {
+pub(crate) struct EvictionSpec {
     /// In eviction order.
     pub targets: Vec<Target>,
     /// The evictions stop once a new pod lacks these values.

@@ -26,7 +26,7 @@ const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 pub(crate) type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
 
 /// The eviction tasks of a run.
-pub struct EvictionTasks<L> {
+pub(crate) struct EvictionTasks<L> {
     pub lifecycle: L,
     pub clock: Arc<dyn Clock>,
     pub namespace: String,
@@ -104,7 +104,7 @@ where
     Self: PodEvictor,
 {
     /// Withdraws pending evictions and waits for their tasks.
-    pub async fn finish(&self) {
+    pub(crate) async fn finish(&self) {
         self.cancel_all();
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         for (_, task) in tasks {

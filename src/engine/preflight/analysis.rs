@@ -311,7 +311,7 @@ pub(crate) async fn find_http_source(
 }
 
 /// The absolute offset of the server's clock from the local time at the midpoint of a request that ended `now`.
-pub fn skew(ClockReading { server_time, round_trip }: ClockReading, now: Timestamp) -> Duration {
+pub(crate) fn skew(ClockReading { server_time, round_trip }: ClockReading, now: Timestamp) -> Duration {
     let middle = now.checked_sub(round_trip / 2).unwrap_or(now);
     elapsed(server_time, middle).max(elapsed(middle, server_time))
 }

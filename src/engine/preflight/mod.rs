@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) use self::analysis::find_http_source;
-pub use self::analysis::skew;
+pub(crate) use self::analysis::skew;
 pub(crate) use self::permissions::run_permissions;
 use super::{EngineError, Journal};
 use crate::clock::Clock;
@@ -282,7 +282,12 @@ impl PreflightRunner<'_> {
     }
 
     /// Checks node capacity for a rollback of the run.
-    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run, pods: &[PodView]) -> RollbackCapacity {
+    pub(crate) async fn check_rollback(
+        &self,
+        workload: &WorkloadView,
+        run: &Run,
+        pods: &[PodView],
+    ) -> RollbackCapacity {
         let changes = rollback_changes(run, pods, &workload.pod_level);
         let detail = NodeDetail::of(&changes, self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
@@ -293,7 +298,10 @@ impl PreflightRunner<'_> {
     }
 
     /// Gets the workload. If its template has received the validated values, also marks the run as persisted.
-    pub async fn find_and_mark_persisted(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    pub(crate) async fn find_and_mark_persisted(
+        &self,
+        reference: &WorkloadRef,
+    ) -> Result<Option<WorkloadView>, ClusterError> {
         let found = self.cluster.get_cached(reference).await?;
         if let Some(workload) =
             found.as_ref().filter(|workload| workload.revision_annotation.is_some() && !self.is_read_only)

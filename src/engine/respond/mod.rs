@@ -21,10 +21,10 @@ use crate::core::model::pod::PodUid;
 use crate::hook::Hook;
 
 /// Receives responder events.
-pub type ResponderEventSink<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
+pub(crate) type ResponderEventSink<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
 
 /// A responder's name, clients and pod scope.
-pub struct Responder<'a, H> {
+pub(crate) struct Responder<'a, H> {
     pub name: &'a str,
     pub assignments: &'a KubeAssignments,
     pub lifecycle: &'a KubeLifecycle,
@@ -40,7 +40,7 @@ pub struct Responder<'a, H> {
 
 /// The shutdown phase.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum ShutdownPhase {
+pub(crate) enum ShutdownPhase {
     Running,
     /// Start no new hooks; let running ones finish.
     Draining,
@@ -50,7 +50,7 @@ pub enum ShutdownPhase {
 
 impl<H: Hook> Responder<'_, H> {
     /// Runs until shutdown is requested and all tasks have ended.
-    pub async fn respond(
+    pub(crate) async fn respond(
         &self,
         mut shutdown: watch::Receiver<ShutdownPhase>,
         on_event: ResponderEventSink<'_>,

@@ -24,7 +24,7 @@ use crate::metrics::Metrics;
 use crate::store::StoredRecord;
 
 /// The identity and clients that execute a run.
-pub struct Runner<'a, S> {
+pub(crate) struct Runner<'a, S> {
     pub cluster: &'a KubeCluster,
     pub store: &'a S,
     pub clock: &'a dyn Clock,
@@ -51,7 +51,7 @@ pub struct Runner<'a, S> {
 }
 
 /// A request to start or continue a run.
-pub struct RunRequest {
+pub(crate) struct RunRequest {
     pub workload: WorkloadView,
     /// When `workload` was read. With `None`, the reconcile loop reads it again at once.
     pub read_at: Option<Instant>,
@@ -78,7 +78,7 @@ impl RunRequest {
 }
 
 /// Evicts pods in the background. Completion is observed through the pod watch.
-pub trait PodEvictor: Send + Sync {
+pub(crate) trait PodEvictor: Send + Sync {
     fn begin(&self, target: Target);
 
     /// Cancels pending evictions. Idempotent.

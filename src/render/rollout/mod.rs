@@ -12,5 +12,5 @@ pub(crate) mod state_style;
 pub(crate) mod summary;
 pub(crate) mod view_model;
 pub(crate) mod waits;
-pub mod wording;
+pub(crate) mod wording;
 pub(crate) mod workload_event;

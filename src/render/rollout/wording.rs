@@ -25,7 +25,7 @@ use crate::render::value_change::{Arrow, ValueChange};
 
 /// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
 /// arrow. `baselines` are the distinct values that the pods had before the run.
-pub fn changes(target: &ContainerResources, baselines: &[ContainerResources]) -> Vec<String> {
+pub(crate) fn changes(target: &ContainerResources, baselines: &[ContainerResources]) -> Vec<String> {
     format_changes(target, baselines, |change| change.long(Arrow::Unicode))
 }
 
@@ -54,7 +54,7 @@ fn format_changes(
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
-pub fn values(resources: &ContainerResources) -> String {
+pub(crate) fn values(resources: &ContainerResources) -> String {
     text::sanitize(&format_values(resources)).into_owned()
 }
 
@@ -194,7 +194,7 @@ fn values_in_prose(resources: &ContainerResources) -> String {
 }
 
 /// The symbol, style and message for a run's conclusion.
-pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
+pub(crate) fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
     let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
     // The steps can pass although the command fails, for example if a signal ends the adoption.
@@ -386,7 +386,7 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
 }
 
 /// The cause of a rollback, if the run ended with one.
-pub fn cause(result: &RunResult) -> Option<String> {
+pub(crate) fn cause(result: &RunResult) -> Option<String> {
     result.conclusion.cause().map(|cause| text::sanitize(&cause.to_string()).into_owned())
 }
 

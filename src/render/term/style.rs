@@ -12,7 +12,7 @@ use super::text;
 
 /// The semantic style of a span.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TextStyle {
+pub(crate) enum TextStyle {
     Plain,
     /// To be pasted, so it is never broken.
     Command,

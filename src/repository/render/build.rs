@@ -210,7 +210,7 @@ impl Build {
     }
 
     /// Names an input that the owner reads and a render leaves out. A URL is not shown, as it may contain credentials.
-    pub fn unread_reason(&self) -> Option<String> {
+    pub(crate) fn unread_reason(&self) -> Option<String> {
         match self {
             Self::Manifests(manifests) => manifests.unread_reason(),
             Self::Helm(helm) => helm.unread_reason(),

@@ -3,7 +3,7 @@
 pub(super) mod baseline;
 pub mod decimal;
 pub mod expected;
-pub mod figure;
+pub(crate) mod figure;
 pub mod gate;
 pub mod sample;
 pub(crate) mod unit;

@@ -3,7 +3,7 @@
 //!
 //! The response is parsed as a stream: 5,000 pods with two containers (60 MB and more of text) took 20 MB of memory.
 
-pub mod metric_names;
+pub(crate) mod metric_names;
 pub(crate) mod pod_names;
 pub mod selector;
 
@@ -90,7 +90,7 @@ impl SeriesSummary {
     }
 
     /// Milliseconds between the first and the last point.
-    pub fn span_ms(&self) -> u64 {
+    pub(crate) fn span_ms(&self) -> u64 {
         u64::try_from(self.last.at.as_millisecond() - self.first.at.as_millisecond()).unwrap_or(0)
     }
 

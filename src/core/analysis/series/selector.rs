@@ -30,7 +30,7 @@ impl SeriesSelector<'_> {
     }
 
     /// The workload name; empty for a namespace.
-    pub const fn workload_name(&self) -> &str {
+    pub(crate) const fn workload_name(&self) -> &str {
         match self.scope {
             SelectorScope::Workload(workload) => workload.name.as_str(),
             SelectorScope::Namespace(_) => "",
@@ -60,13 +60,13 @@ impl SeriesSelector<'_> {
     }
 
     /// The lookback as a `PromQL` duration.
-    pub fn lookback_text(&self) -> String {
+    pub(crate) fn lookback_text(&self) -> String {
         let ms = self.lookback.as_millis();
         if ms.is_multiple_of(1000) { format!("{}s", ms / 1000) } else { format!("{ms}ms") }
     }
 
     /// One range query per metric: `a{…}[300s]`. Some servers only accept exact metric names.
-    pub fn range_queries(&self, metrics: &[&str]) -> Vec<String> {
+    pub(crate) fn range_queries(&self, metrics: &[&str]) -> Vec<String> {
         let window = self.lookback_text();
         metrics.iter().map(|metric| format!("{}[{window}]", self.select(metric))).collect()
     }

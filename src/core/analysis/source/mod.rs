@@ -149,7 +149,7 @@ impl Default for LabelNames {
 }
 
 impl LabelNames {
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
 

@@ -24,7 +24,7 @@ mod rates;
 mod reader;
 mod reading;
 mod recent;
-pub mod risks;
+pub(crate) mod risks;
 mod summary;
 mod target;
 mod timeline;

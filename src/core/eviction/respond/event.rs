@@ -7,7 +7,7 @@ use crate::core::model::pod::Target;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]
-pub enum Event {
+pub(crate) enum Event {
     Listening {
         responder: Box<str>,
         context: Option<String>,
@@ -29,7 +29,7 @@ pub enum Event {
 /// A state change of one responder task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ResponderTaskEvent {
+pub(crate) struct ResponderTaskEvent {
     pub namespace: Box<str>,
     pub target: Target,
     /// Name of the Eviction.
@@ -39,7 +39,7 @@ pub struct ResponderTaskEvent {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub enum ResponderTaskState {
+pub(crate) enum ResponderTaskState {
     #[serde(rename = "Begun")]
     Started,
     /// A line of hook output.
@@ -57,7 +57,7 @@ pub enum ResponderTaskState {
 /// Totals at exit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct ResponderTotals {
+pub(crate) struct ResponderTotals {
     pub done: usize,
     pub declined: usize,
     pub stopped: usize,

@@ -1,4 +1,4 @@
 //! Decision logic and events of `kapr respond`.
 
-pub mod event;
+pub(crate) mod event;
 pub mod task;

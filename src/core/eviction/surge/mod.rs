@@ -10,7 +10,7 @@
 //! Each step follows from the pod, so any process can continue a move.
 
 pub(crate) mod creation;
-pub mod detachment;
+pub(crate) mod detachment;
 mod node_wait;
 pub(crate) mod pins;
 pub(crate) mod route;

@@ -1,16 +1,16 @@
 //! The core's model of a pod. `cluster/wire/convert.rs` resolves optional and version-specific fields.
 
 pub(crate) mod containers;
-pub mod current_usage;
+pub(crate) mod current_usage;
 pub(crate) mod effective_resources;
-pub mod ineligible;
+pub(crate) mod ineligible;
 pub(crate) mod mesh;
 pub(crate) mod pod_health;
 pub(crate) mod pod_level;
 pub(crate) mod qos;
 pub mod resize;
 pub mod resize_errors;
-pub mod stalled_resize;
+pub(crate) mod stalled_resize;
 
 use std::sync::Arc;
 
@@ -355,10 +355,10 @@ pub struct Target {
 }
 
 /// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
-pub const REVISION_HASH: &str = "controller-revision-hash";
+pub(crate) const REVISION_HASH: &str = "controller-revision-hash";
 
 /// The label with which a DaemonSet counts a pod as up to date, whatever its revision.
-pub const TEMPLATE_GENERATION: &str = "pod-template-generation";
+pub(crate) const TEMPLATE_GENERATION: &str = "pod-template-generation";
 
 /// The annotation in which the API server counts the changes of a DaemonSet's template.
 pub(crate) const GENERATION_ANNOTATION: &str = "deprecated.daemonset.template.generation";

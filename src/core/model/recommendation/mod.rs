@@ -1,6 +1,6 @@
 //! A recommendation: the target resources for one workload's containers, validated on construction.
 
-pub mod duration_text;
+pub(crate) mod duration_text;
 pub mod revision;
 pub(crate) mod sheet_columns;
 pub mod stable_hash;

@@ -4,7 +4,7 @@
 //! `render::connection_flags` formats them for a person. Only data, such as JSON and records, omits the flags.
 
 pub(crate) mod files;
-pub mod keeping;
+pub(crate) mod keeping;
 mod sentence;
 pub(crate) mod template_change;
 mod verb;
@@ -13,9 +13,9 @@ use std::fmt::{self, Write as _};
 
 use serde::{Serialize, Serializer};
 
-pub use self::sentence::Hint;
+pub(crate) use self::sentence::Hint;
 pub(crate) use self::sentence::{hint, shell};
-pub use self::verb::Verb;
+pub(crate) use self::verb::Verb;
 use crate::core::model::workload::managed_by::{Deployer, ManagedBy};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 
@@ -125,7 +125,7 @@ impl Suggestion {
     }
 
     #[must_use]
-    pub fn operand(mut self, word: impl fmt::Display) -> Self {
+    pub(crate) fn operand(mut self, word: impl fmt::Display) -> Self {
         self.operands.push(Operand::Word(word.to_string()));
         self
     }
@@ -202,14 +202,14 @@ impl Suggestion {
 
     /// Appends flags, each with a leading space.
     #[must_use]
-    pub fn with_flags(mut self, flags: &str) -> Self {
+    pub(crate) fn with_flags(mut self, flags: &str) -> Self {
         self.flags.push_str(flags);
         self
     }
 
     /// Ends with `-- COMMAND`, which deploys what `commit` has written. A sync would not see an unpushed commit.
     #[must_use]
-    pub fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
+    pub(crate) fn deploying_with(self, deployer: Option<&Deployer>) -> Self {
         let command = deployer.map(|deployer| match deployer.tool {
             ManagedBy::ArgoCd | ManagedBy::Flux => Self::of(Program::Git, "push"),
             ManagedBy::Helm => {
@@ -362,7 +362,7 @@ impl Suggestion {
 }
 
 /// Runs a kapr subcommand, which is a verb and its flags, on a workload.
-pub fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
+pub(crate) fn command(subcommand: &str, workload: &WorkloadRef) -> Suggestion {
     let (verb, flags) = subcommand.split_at(subcommand.find(" -").unwrap_or(subcommand.len()));
     // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();

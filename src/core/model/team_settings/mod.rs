@@ -11,7 +11,7 @@
 //! ```
 
 pub(super) mod ignored_key;
-pub mod percentiles;
+pub(crate) mod percentiles;
 
 use std::collections::BTreeMap;
 use std::fmt;

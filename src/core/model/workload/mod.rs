@@ -1,14 +1,14 @@
 //! Workload references and views.
 
 pub mod add_on;
-pub mod disruption_budget;
+pub(crate) mod disruption_budget;
 pub(crate) mod hpa;
 pub(crate) mod managed_by;
 pub(crate) mod missing_request;
 pub(crate) mod operator_fields;
 pub(crate) mod operator_owner;
 pub mod progress;
-pub mod template_revision;
+pub(crate) mod template_revision;
 pub(super) mod workload_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,7 +127,7 @@ impl WorkloadView {
     }
 
     /// Whether new pods get every target value.
-    pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
+    pub(crate) fn new_pods_have(&self, target: &ContainerResources) -> bool {
         !self.is_paused && self.template.gives_all(target)
     }
 

@@ -82,7 +82,7 @@ pub(crate) fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity]
 
 /// The capacity warnings for a rollback.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RollbackCapacity {
+pub(crate) struct RollbackCapacity {
     /// The pods that the scheduler would preempt.
     pub preemption: Option<String>,
     /// Nodes that lack capacity.

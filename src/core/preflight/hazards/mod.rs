@@ -19,12 +19,12 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 pub(crate) use self::failures::highest_killed_limit;
-pub use self::hazard::{Evidence, Hazard};
+pub(crate) use self::hazard::{Evidence, Hazard};
 pub(crate) use self::hazard::{HazardId, describe_kept, kept_values, warnings};
 pub(crate) use self::kills::was_killed_since;
 pub(crate) use self::raises::{Seen, confirm, is_raised_since_confirmation};
 pub(crate) use self::response::{Response, WritePath};
-pub use self::write::Write;
+pub(crate) use self::write::Write;
 use super::next_pod::AdmissionObjection;
 use super::recommender::with_injected;
 use super::runtime::HeapCheck;

@@ -66,7 +66,7 @@ impl HeapCheck {
     }
 
     /// The heap's name in messages, such as `the heap of the JVM`.
-    pub fn heap_label(&self) -> String {
+    pub(crate) fn heap_label(&self) -> String {
         match self.heap.runtime {
             Some(runtime) => format!("{} of {runtime}", runtime.limited_resource()),
             None => "a runtime's heap".to_owned(),
@@ -74,7 +74,7 @@ impl HeapCheck {
     }
 
     /// The setting's name in messages, such as `-Xmx in JAVA_TOOL_OPTIONS`.
-    pub fn setting_label(&self) -> String {
+    pub(crate) fn setting_label(&self) -> String {
         self.heap.setting_label()
     }
 

@@ -3,10 +3,10 @@
 pub(crate) mod cuts;
 pub(crate) mod last_kill;
 pub(crate) mod oom;
-pub mod problem;
+pub(crate) mod problem;
 pub(crate) mod recheck;
 pub(crate) mod restarting;
-pub mod scope;
+pub(crate) mod scope;
 
 use std::collections::BTreeMap;
 

@@ -59,7 +59,7 @@ impl Append {
     /// Raises the format to what the record's state requires. For example, a version without adoption must not resume
     /// or supersede a run that may have paused its workload.
     #[must_use]
-    pub fn with_schema_for(mut self, record: &Record) -> Self {
+    pub(crate) fn with_schema_for(mut self, record: &Record) -> Self {
         if record.run.as_ref().is_some_and(|run| run.adoption.is_some()) {
             self.schema = self.schema.max(ADOPTION_SCHEMA);
         }

@@ -26,7 +26,7 @@ impl Persistence {
 impl Record {
     /// The `Persisted` entry to write if the template now has a validated run's revision annotation and values. The
     /// admission policy that set them need not have been installed by kapr.
-    pub fn persisted_entry(&self, workload: &WorkloadView) -> Option<Entry> {
+    pub(crate) fn persisted_entry(&self, workload: &WorkloadView) -> Option<Entry> {
         let annotated_revision = workload.revision_annotation.as_deref()?;
         // An active run records its own state.
         if self.active().is_some() {

@@ -307,7 +307,7 @@ impl Run {
     }
 
     /// The step after which the run waits for approval, if it does.
-    pub fn awaited_approval(&self) -> Option<usize> {
+    pub(crate) fn awaited_approval(&self) -> Option<usize> {
         let Stage::Pausing { step, .. } = self.stage else { return None };
         self.steps
             .iter()

@@ -9,7 +9,7 @@
 
 mod block;
 mod cel;
-pub mod defaulting;
+pub(crate) mod defaulting;
 mod injected;
 mod manifest;
 pub(crate) mod notes;

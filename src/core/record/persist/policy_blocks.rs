@@ -79,7 +79,7 @@ impl PolicyBlocks {
     }
 
     /// Each container's oldest replaceable block, normally the manifest's. A probe sends them to trigger the policy.
-    pub fn originals(&self) -> BTreeMap<String, ResourceBlock> {
+    pub(crate) fn originals(&self) -> BTreeMap<String, ResourceBlock> {
         self.from.iter().filter_map(|(name, from)| Some((name.clone(), from.first()?.clone()))).collect()
     }
 }

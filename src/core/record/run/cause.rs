@@ -165,7 +165,7 @@ impl Cause {
     }
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
-    pub fn denies_revision(&self) -> bool {
+    pub(crate) fn denies_revision(&self) -> bool {
         match self {
             Self::ResizeFailed { message, .. } => !lacks_statistics(message),
             // A kubelet that never saw the values says nothing about them.

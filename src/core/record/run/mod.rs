@@ -2,6 +2,6 @@
 
 pub mod cause;
 pub mod outcome;
-pub mod pause;
-pub mod pod_state;
+pub(crate) mod pause;
+pub(crate) mod pod_state;
 pub mod policy;

@@ -42,21 +42,21 @@
 //! cluster or behind it.
 
 mod direction;
-pub mod lapse;
+pub(crate) mod lapse;
 mod ledger;
 mod live;
 mod manifest;
 mod pod_only;
 mod proposal;
 pub(crate) mod source_history;
-pub mod timeline;
+pub(crate) mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::direction::{Direction, lowered, raised};
 use self::lapse::ValuesError;
-pub use self::lapse::{Lapse, LapseReason};
-pub use self::ledger::Restored;
+pub(crate) use self::lapse::{Lapse, LapseReason};
+pub(crate) use self::ledger::Restored;
 use self::ledger::{Ledger, Rejected};
 pub(crate) use self::ledger::{is_part_deliberate, runs_with_validated_values, within_limits};
 pub(crate) use self::live::{Facts, is_on_pod};

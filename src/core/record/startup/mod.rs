@@ -5,7 +5,7 @@
 
 pub(crate) mod monitor;
 pub(crate) mod trial;
-pub mod trial_blocker;
+pub(crate) mod trial_blocker;
 
 use std::fmt;
 

@@ -45,7 +45,7 @@ pub struct Request {
 }
 
 /// It may contain secrets, so it is neither `Debug` nor `Serialize`, and is in no event.
-pub struct TrialLog {
+pub(crate) struct TrialLog {
     pub(crate) pod: String,
     pub(crate) container: String,
     pub(crate) text: String,

@@ -36,7 +36,7 @@ pub(crate) enum Warning {
 }
 
 /// A workload whose pods allow an adoption.
-pub struct Adoptable {
+pub(crate) struct Adoptable {
     pub workload: WorkloadView,
     pub validated: AdoptableValues,
     /// The runs whose values it keeps, and the last run.

@@ -11,7 +11,7 @@ use crate::core::record::journal::{Entry, Record};
 use crate::core::record::startup::{StartupCheck, StartupMode};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AdoptOptions {
+pub(crate) struct AdoptOptions {
     /// How long another tool may take to apply the manifest; `None` if kapr patches the template itself.
     pub hold_timeout: Option<Duration>,
     pub verify_startup: Option<StartupMode>,
@@ -24,7 +24,7 @@ impl AdoptOptions {
     }
 
     /// The entries that reopen the run. `gap` is what the startup check cannot cover.
-    pub fn entries(
+    pub(crate) fn entries(
         self,
         record: &Record,
         adoptable: AdoptableValues,

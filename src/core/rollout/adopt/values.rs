@@ -24,7 +24,7 @@ use crate::core::rollout::undo::has_hotfix;
 use crate::core::rollout::undo::is_stuck;
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct AdoptableValues {
+pub(crate) struct AdoptableValues {
     /// What the template gets.
     pub values: ContainerResources,
     /// The part of `values` that the run gives to a pod that lacks it.
@@ -52,7 +52,7 @@ fn ending(run: &Run) -> Option<(u32, Timestamp)> {
 
 impl AdoptableValues {
     /// `pods` are the workload's own.
-    pub fn of<'a>(
+    pub(crate) fn of<'a>(
         record: &Record,
         standing: &Standing,
         workload: &WorkloadView,

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 use super::MaxFailed;
-pub use super::requests_delta::RequestsDelta;
+pub(crate) use super::requests_delta::RequestsDelta;
 use super::starts::Start;
 use crate::core::analysis::auto;
 use crate::core::analysis::usage::{UsageHistory, UsageRisk};

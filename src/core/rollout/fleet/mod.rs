@@ -13,9 +13,9 @@ mod requests_delta;
 pub(crate) mod starts;
 mod waves;
 
-pub use event::RequestsDelta;
+pub(crate) use event::RequestsDelta;
 pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, Reselection, WorkloadOutcome};
-pub use waves::Waves;
+pub(crate) use waves::Waves;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -44,7 +44,7 @@ pub enum Parallel {
 impl Parallel {
     /// The initial concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
     /// all workloads is caught before most of them start.
-    pub fn resolve(self, workloads: usize) -> usize {
+    pub(crate) fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
             Self::Growing => Self::Auto.resolve(workloads).max(8),
@@ -82,7 +82,7 @@ impl Default for MaxFailed {
 
 impl MaxFailed {
     /// The number of failures that a fleet of this size tolerates. A percentage is rounded down.
-    pub fn resolve(self, workloads: usize) -> usize {
+    pub(crate) fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Count(count) => count,
             Self::Percent(percent) => workloads * usize::from(percent) / 100,
@@ -144,7 +144,7 @@ enum MemberState {
 
 /// The wave and cluster that a workload is scheduled in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ScheduleSlot {
+pub(crate) struct ScheduleSlot {
     pub wave: usize,
     /// Concurrency is limited per cluster, so an unresponsive cluster does not block the others.
     pub cluster: usize,
@@ -182,7 +182,7 @@ impl Tally {
 }
 
 #[derive(Clone, Debug)]
-pub struct FleetScheduler {
+pub(crate) struct FleetScheduler {
     /// In start order.
     members: Vec<(ScheduleSlot, MemberState)>,
     /// The initial concurrency of each cluster.
@@ -199,7 +199,7 @@ pub struct FleetScheduler {
 }
 
 impl FleetScheduler {
-    pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
+    pub(crate) fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
         let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
         Self {
             members,
@@ -253,7 +253,7 @@ impl FleetScheduler {
 
     /// Starts the next workload, if one may start, and returns its index. A wave starts once the previous one has
     /// finished. A workload that awaits approval counts as unfinished.
-    pub fn start_next(&mut self) -> Option<usize> {
+    pub(crate) fn start_next(&mut self) -> Option<usize> {
         if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
@@ -288,7 +288,7 @@ impl FleetScheduler {
         Some(next)
     }
 
-    pub fn ended(&mut self, member: usize, outcome: Outcome) {
+    pub(crate) fn ended(&mut self, member: usize, outcome: Outcome) {
         let (slot, state) = &mut self.members[member];
         if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
             passed.entry(slot.cluster).or_default().count(*slot);
@@ -303,7 +303,7 @@ impl FleetScheduler {
     }
 
     /// Stops starting workloads and sets the exit code.
-    pub fn stop(&mut self, exit: Exit) {
+    pub(crate) fn stop(&mut self, exit: Exit) {
         self.stopped.get_or_insert(exit);
     }
 
@@ -318,7 +318,7 @@ impl FleetScheduler {
     }
 
     /// The exit code once no workload is running.
-    pub fn exit(&self) -> Exit {
+    pub(crate) fn exit(&self) -> Exit {
         // Most failures are tolerated or reported by the budget, and only make the fleet partly done.
         let exits = self.outcomes().map(|outcome| match outcome {
             Some(outcome) if outcome.is_success() => Exit::Done,

@@ -24,9 +24,9 @@ mod write;
 
 use jiff::Timestamp;
 
-pub use self::decreases::Decrease;
+pub(crate) use self::decreases::Decrease;
 use self::decreases::LoweredValue;
-pub use self::obstacle::Obstacle;
+pub(crate) use self::obstacle::Obstacle;
 pub(crate) use self::obstacle::TemplateFate;
 pub(crate) use self::start::{RollbackScope, SelectedRollback};
 pub(crate) use self::steps::{UndoStep, is_stuck};
@@ -46,7 +46,7 @@ use crate::core::record::standing::within_limits;
 use crate::core::record::standing::{Standing, lowered};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Undo {
+pub(crate) struct Undo {
     workload: WorkloadRef,
     /// Which values go back, and to which amounts.
     pub(crate) change: Option<Change>,

@@ -36,7 +36,7 @@ use jiff::Timestamp;
 use self::acceptance::{Acceptable, acceptable};
 use self::baseline::is_within_reach;
 use self::case::Case;
-pub use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
+pub(crate) use self::verdict::{Attention, Basis, CheckedCut, CutVerdict, Finding, Held, HoursAbove, Missing};
 use self::windows::{OtherTimes, Sample, Sides, length};
 use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::analysis::usage::{Figure, INCIDENT_DELAY, MIN_HISTORY, Signal, Timeline, UsageTarget, WorkloadUsage};
@@ -49,7 +49,7 @@ use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::model::workload::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
-pub use crate::core::record::standing::timeline::Cut;
+pub(crate) use crate::core::record::standing::timeline::Cut;
 use crate::core::record::standing::timeline::{Author, ValueTimelines};
 use crate::core::record::standing::{Standing, is_on_pod};
 use crate::core::rollout::undo::Undo;
@@ -62,7 +62,7 @@ const MAX_WEEKS: u32 = 4;
 
 /// What the history is read for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// Only the symptoms that need attention are reliable.
     Regressions,
     Verdicts,
@@ -72,7 +72,7 @@ pub enum Purpose {
 
 /// A workload with a run or a cut, as it is now.
 #[derive(Clone, PartialEq, Debug)]
-pub struct ChangedWorkload {
+pub(crate) struct ChangedWorkload {
     pub reference: WorkloadRef,
     /// Ordered by slot and time. One whose amount no run has validated counts only if it needs attention.
     pub cuts: Vec<Cut>,
@@ -91,7 +91,7 @@ pub struct ChangedWorkload {
 
 /// The verdicts on a workload's lowered values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FollowUp {
+pub(crate) struct FollowUp {
     /// Never empty.
     pub values: Vec<CheckedCut>,
     /// The command that undoes the values whose symptoms need attention. `None` if there are none, or only limits that were added.
@@ -102,7 +102,7 @@ pub struct FollowUp {
 
 impl ChangedWorkload {
     /// `pods` may include pods of other workloads.
-    pub fn of(record: &Record, workload: &WorkloadView, pods: &[PodView], now: Timestamp) -> Self {
+    pub(crate) fn of(record: &Record, workload: &WorkloadView, pods: &[PodView], now: Timestamp) -> Self {
         let standing = Standing::of(record, Some(workload), pods.iter());
         let runs = record.all_runs();
         let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);

@@ -14,7 +14,7 @@ use crate::core::record::standing::timeline::Author;
 
 /// From best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub enum Held {
+pub(crate) enum Held {
     Confirmed,
     Unconfirmed,
     Regressed,

@@ -96,7 +96,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
     }
 
     /// Runs until every pod is evicted or its eviction is withdrawn.
-    pub async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
+    pub(crate) async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
         let EvictionSpec { targets, mode, .. } = &spec;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
         let slot = |target: &Target| {

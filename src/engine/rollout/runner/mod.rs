@@ -84,7 +84,7 @@ impl<F: Into<EngineError>> From<F> for RunError {
 
 impl<S: Store + Sync> Runner<'_, S> {
     /// Runs until the run ends or this process must stop, and releases the lease.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         request: RunRequest,
         consent: &ConsentDecision,

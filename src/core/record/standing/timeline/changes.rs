@@ -41,7 +41,7 @@ struct NetChange {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
+pub(crate) struct Change {
     pub by: Author,
     /// The earliest time that is possible, if any is known.
     pub since: Option<Timestamp>,

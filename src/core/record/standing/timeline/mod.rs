@@ -42,12 +42,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-pub use self::changes::Change;
+pub(crate) use self::changes::Change;
 pub(crate) use self::changes::{ChangedValue, Changes, UndoProgress};
-pub use self::cuts::{Cut, ReplacedEdits};
-pub use self::early_deploy::EarlyDeploy;
+pub(crate) use self::cuts::{Cut, ReplacedEdits};
+pub(crate) use self::early_deploy::EarlyDeploy;
 pub(crate) use self::holds::{FAILED_CUT_HOLD, Hold, HoldCause};
-pub use self::period::Author;
+pub(crate) use self::period::Author;
 pub(crate) use self::period::Period;
 pub(crate) use self::rejections::{Rejection, RejectionKind};
 pub(crate) use self::releases::{MAX_AGE, has_recent_cut, without_old_releases};

@@ -12,7 +12,7 @@ mod revision;
 mod step;
 mod units;
 
-pub use self::revision::ControllerRevision;
+pub(crate) use self::revision::ControllerRevision;
 pub(crate) use self::revision::unused_revision;
 pub(super) use self::step::{dry_run_writes, next_step};
 use super::snapshot::WorkloadSnapshot;
