@@ -14,7 +14,7 @@ pub(super) async fn warn(session: &Session, present: &WorkloadState, item: &Comm
     // Other values have had the health recheck, and have been put to admission.
     let is_undo = item.evidence.validated.is_empty() && !item.evidence.is_proposal();
     let rechecked = if item.evidence.validated.is_empty() { &[][..] } else { &present.unhealthy };
-    let wanted = Wanted { admission: is_undo, annotations: !item.evidence.is_proposal(), ..Wanted::ALL };
+    let wanted = Wanted { admission: is_undo, ..Wanted::ALL };
 
     let in_git = changes.iter().map(|change| (change.container.clone(), change.before)).collect();
     for warning in present.hazard_warnings(session, item.recommendation.containers(), &in_git, wanted, rechecked).await

@@ -3,7 +3,9 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::{PACE, VALUES, assert_says, commits, files_of_last_commit, manifest, roll_out, uncommitted};
+use super::{
+    PACE, PROPOSE, VALUES, assert_file_has, assert_says, commits, files_of_last_commit, manifest, roll_out, uncommitted,
+};
 use crate::command_line::{items, text};
 use crate::effort::is_full;
 use crate::world::{Ended, Shop, World};
@@ -209,4 +211,20 @@ async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
     shop.kapr(COMMIT).await.succeeds();
     let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
     assert_eq!(manifest(&shop, "web.yaml")["spec"]["template"]["spec"]["containers"][0]["resources"], want);
+}
+
+#[rstest]
+#[case::below_the_minimum("40m", 1)]
+#[case::at_the_minimum("50m", 0)]
+#[tokio::test(start_paused = true)]
+async fn a_proposal_below_the_teams_minimum_is_committed_with_a_warning(#[case] cpu: &str, #[case] warnings: usize) {
+    let minimum = json!({"metadata": {"annotations": {"kapr.dev/min": "requests.cpu=50m"}}});
+    let shop = web().with(&minimum).start().await;
+    shop.git("switch --create resize");
+    shop.recommend(&[&format!("web requests.cpu={cpu}")]);
+
+    let output = shop.kapr(PROPOSE).await.succeeds();
+
+    assert_eq!(output.stderr.matches("kapr.dev/min").count(), warnings, "{}", output.stderr);
+    assert_file_has(&shop, "web", cpu);
 }
