@@ -77,8 +77,8 @@ pub struct PolicyFlags {
     pub persist_warn: Option<bool>,
     /// Check that a new pod can start with the values
     ///
-    /// An in-place resize only tests a process that is already running. The pod must become ready within --resize-timeout and stay
-    /// ready for --min-ready. Without MODE: pod.
+    /// The pod must become ready within --resize-timeout and stay ready for --min-ready.
+    /// MODE `pod`, the default, starts an extra pod, and `replace` evicts one.
     #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
     pub verify_startup: Option<StartupMode>,
     /// With --persist: keep the values even if pods have been OOM-killed or are crash-looping with these values

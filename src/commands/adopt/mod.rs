@@ -101,7 +101,7 @@ pub struct AdoptArgs {
     /// Check that a new pod can start with the values
     ///
     /// If it cannot, the run is rolled back. The pod must become ready within the run's --resize-timeout and stay ready for its
-    /// --min-ready. Without MODE: pod.
+    /// --min-ready. MODE `pod`, the default, starts an extra pod, and `replace` evicts one.
     #[arg(long, num_args = 0..=1, default_missing_value = "pod", require_equals = true, value_name = "MODE", value_parser = startup_mode())]
     pub verify_startup: Option<StartupMode>,
     /// Keep the values even if pods have been OOM-killed or are crash-looping with these values
