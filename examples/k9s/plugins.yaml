@@ -3,9 +3,11 @@
 #
 # The commands use the kubeconfig and context of k9s, and the namespace of the selected row. They do not get the other
 # connection flags that k9s was started with, such as --as.
+#
+# Neither k9s nor the plugins that it ships use these keys in these views. Check that before you change a key or a scope.
 plugins:
   kapr-status:
-    shortCut: Shift-K
+    shortCut: Shift-Y
     description: kapr status
     scopes: [deployments, statefulsets, daemonsets]
     command: sh
@@ -33,7 +35,7 @@ plugins:
       - --namespace=$NAMESPACE
 
   kapr-recommend:
-    shortCut: Shift-Q
+    shortCut: Shift-M
     description: kapr recommend
     scopes: [deployments, statefulsets, daemonsets]
     command: sh
@@ -50,7 +52,7 @@ plugins:
       - --namespace=$NAMESPACE
 
   kapr-evict:
-    shortCut: Shift-E
+    shortCut: Shift-W
     description: kapr evict --surge
     scopes: [pods]
     dangerous: true # unavailable in read-only mode
