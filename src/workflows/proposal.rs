@@ -115,6 +115,7 @@ mod tests {
     #[case(include_str!("../../tests/fixtures/0.8.0/proposed.txt"))]
     #[case(include_str!("../../tests/fixtures/0.9.0/proposed.txt"))]
     #[case(include_str!("../../tests/fixtures/0.10.0/proposed.txt"))]
+    #[case(include_str!("../../tests/fixtures/0.11.0/proposed.txt"))]
     fn a_proposal_of_an_earlier_version_is_read_whole(#[case] message: &str) {
         let proposal = Proposal::in_message("0a1b", message).remove(0);
         assert_eq!(proposal.values, containers(&[("app", "requests.cpu=40m")]));

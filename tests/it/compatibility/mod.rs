@@ -2,6 +2,7 @@
 
 mod records;
 mod release_0_10;
+mod release_0_11;
 mod release_0_4;
 mod release_0_5;
 mod release_0_6;

@@ -58,7 +58,7 @@ async fn the_marker_of_an_undo_is_written_and_read() {
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn the_markers_of_an_earlier_version_are_read(
-    #[values("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0")] version: &str,
+    #[values("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0")] version: &str,
 ) {
     let shop = validated_at_50m().await;
     comment(&shop, &shop.read(&format!("{FIXTURES}/{version}/validated.txt")));
