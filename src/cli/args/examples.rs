@@ -52,7 +52,7 @@ pub(crate) const RECOMMEND: &str = "Examples:
 pub(crate) const JOB: &str = "Examples:
   # Roll out a report from inside the cluster, ten workloads at a time
   kubectl kapr job -f krr.json --parallel 10 --max-failed 5% \\
-      --image registry.example.com/kubectl-kapr:0.11.0 | kubectl apply -f -";
+      --image registry.example.com/kubectl-kapr:0.12.0 | kubectl apply -f -";
 
 pub(crate) const STATUS: &str = "Examples:
   # Show a deployment's run and the resources of its pods

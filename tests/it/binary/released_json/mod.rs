@@ -20,7 +20,7 @@ use super::process::{Cluster, TestDir};
 use super::repository::GIT_ENV;
 use crate::support::eventually::{TIMEOUT, eventually};
 
-const RELEASES: [&str; 4] = ["0.8.0", "0.9.0", "0.10.0", "0.11.0"];
+const RELEASES: [&str; 5] = ["0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0"];
 
 /// In order, each after its name in the outline. `FAST` and `PROMETHEUS` stand for flags.
 const COMMANDS: [&str; 17] = [
