@@ -23,7 +23,7 @@ pub struct GitArgs {
     /// With --from git: refuse the whole branch unless every decrease can get a canary
     ///
     /// Nothing is changed if a workload is refused, is below its kapr.dev/min, or has a decrease that a resize cannot test. For
-    /// decreases, this implies --require-history 1h. A rollout with --keep-going only skips such workloads.
+    /// decreases, this implies --require-history 1h. With --keep-going, a rollout skips the refused workloads instead.
     #[arg(long, help_heading = DEFAULT_HEADING, requires = "from")]
     pub require_canary: bool,
 }

@@ -32,7 +32,7 @@ pub struct SelectionArgs {
     /// Select workloads in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// File, directory, URL or - with recommendations
+    /// Recommendations: a file, directory, URL or - (stdin)
     ///
     /// May be repeated. Names select from the file.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]

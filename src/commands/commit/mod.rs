@@ -119,7 +119,7 @@ pub struct CommitArgs {
     pub all_values: bool,
     /// With --from git: also take out every workload for which adopt would refuse the merge, or whose owner ignores resources
     ///
-    /// This denies nothing, so values that have not failed can be proposed again. A value that undoes a decrease stays.
+    /// The values do not go on the deny-list, so they can be proposed again unless they have failed. A value that undoes a decrease stays.
     #[arg(long, requires = "from")]
     pub drop_blocked: bool,
     /// With -f or --drop-blocked: leave out the decreases that no canary can test

@@ -101,7 +101,7 @@ pub struct EvictArgs {
     /// or with --node to each. With --surge, it also bounds the extra pods.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
-    /// Whether the other pods of a workload follow after a responder has failed
+    /// Whether to evict a workload's other pods after a responder has failed
     ///
     /// With stop, they stay, and the exit code is 8. By default, kapr asks, and with --yes it continues.
     #[arg(long, value_name = "ACTION", value_enum, hide_short_help = true)]

@@ -151,7 +151,8 @@ pub fn reference() -> String {
         "# Exit codes\n\nGenerated from `src/core/base/exit.rs`; do not edit. `-o json` also reports the code as `exitCode`, \
          because `kubectl` on Windows\ndoes not propagate it. If a command fails before it has a result, its last JSON line has the kind `Error`.\n\nThe table describes \
          a run. Some codes have other meanings for [`evict`](../guides/eviction.md#how-it-ends), [`adopt`](../guides/adopt.md), \
-         [`commit`](commit.md#git-behavior) and [many workloads](../guides/fleet.md).\n\n| code | meaning | cluster state |\n|---|---|---|\n",
+         [`commit`](commit.md#git-behavior) and [many workloads](../guides/fleet.md).\n\
+         After code 3, the values may be [denied](runs.md#the-deny-list) until you `allow` them.\n\n| code | meaning | cluster state |\n|---|---|---|\n",
     );
     let rows = Exit::ALL.map(|exit| format!("| {} | {} | {} |\n", exit.code(), exit.meaning(), exit.cluster_state()));
     text.push_str(&rows.concat());
