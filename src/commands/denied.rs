@@ -22,9 +22,9 @@ use crate::workflows::selection::{Listed, records, scope_name};
 
 /// List the values that kapr refuses because they have failed
 ///
-/// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back
-/// by hand or reverted are listed apart: only `--from git` refuses them. So are those that `recommend` does not
-/// lower, because they were raised after a cut or by a reviewer. This command changes nothing.
+/// A recommendation whose run failed is denied on that workload until you allow it. Values that were rolled back by
+/// hand or reverted are listed separately; only `--from git` refuses them. Also listed are values that `recommend` does
+/// not lower, because they were raised after a decrease or by a reviewer. This command changes nothing.
 #[derive(Args, Clone, Debug)]
 #[command(mut_arg("workload", one_or_all))]
 pub struct DeniedArgs {

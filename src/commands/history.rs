@@ -26,9 +26,9 @@ use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, rea
 
 /// Show the runs of a workload: what changed, who ran it, when, why, and the outcome
 ///
-/// The last ten finished runs are retained, and older ones whose values may still be in use.
-/// With --run, shows the old and new values, the step timings and the evidence
-/// for a failure. Without a workload, lists all runs in the namespace, newest first. Changes no pod.
+/// kapr keeps the last ten finished runs, and older runs whose values may still be in use. With --run, shows the old
+/// and new values, the step timings and the evidence for a failure. Without a workload, lists all runs in the
+/// namespace, newest first. Changes no pod.
 #[derive(Args, Clone, Debug)]
 #[command(mut_arg("workload", one_or_all))]
 pub struct HistoryArgs {

@@ -65,7 +65,7 @@ pub struct JobArgs {
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
-    /// Go on after failed workloads, until at least five have failed, and more than a quarter of all
+    /// Continue until at least five workloads, and more than a quarter of all, have failed
     #[arg(long, help_heading = DEFAULT_HEADING, conflicts_with = "max_failed")]
     pub keep_going: bool,
     /// A kapr image that the nodes can pull (release/image builds one)

@@ -37,8 +37,8 @@ use crate::workflows::records::{WorkloadRecord, list_records, none_recorded, rea
 /// Write a shareable HTML report of recorded runs
 ///
 /// Shows requests before and after, measurements, steps, pods, what was not observed, and how to roll back. Covers the
-/// last run, or the one given by --run; without a workload, the last run of each. The page is self-contained. -o
-/// markdown, json and yaml have the same content. Changes nothing.
+/// last run, or the one given by --run. Without a workload, covers each workload's last run. The page is
+/// self-contained. -o markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = crate::cli::args::examples::REPORT, mut_arg("workload", one_or_all))]
 pub struct ReportArgs {

@@ -13,12 +13,14 @@ use crate::core::rollout::control::ControlAction;
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::pipeline::control::ControlRequest;
 
-const FROM_HELP: &str = "With git: the decreases of the checked-out branch that are not merged";
-const FROM_DETAILS: &str = "They can be tried again without `allow`. A run that only raised values stays.";
+const FROM_HELP: &str = "With git: undo the unmerged decreases of the checked-out branch";
+const FROM_DETAILS: &str =
+    "You can retry these decreases without `allow`. A run that only raised values is not undone.";
 
 /// Undo the last change of a workload's requests and limits
 ///
-/// That is its last run, or a later cut by a deploy. The running pods get their previous values in place, and the result lists what is left for git and the template.
+/// The last change is the last run, or a later deploy that lowered a value. The running pods get their previous values
+/// in place. The result lists what you must still change in git and the pod template.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = crate::cli::args::examples::ROLLBACK, mut_arg("from", |arg| only_git(arg, FROM_HELP, FROM_DETAILS)))]
 pub struct RollbackArgs {

@@ -9,13 +9,13 @@ use crate::core::rollout::fleet::{MaxFailed, Parallel, Waves};
 pub struct FleetArgs {
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     ///
-    /// With --verify, the default starts like auto but with at least 8, and grows by one for each workload that passes, up
-    /// to 128. For workloads that lower a value, only those count.
+    /// With --verify, the default starts at auto (at least 8) and grows by one per passed workload, up to 128. Only
+    /// passed decreases raise the limit for decreases.
     #[arg(long, value_name = "N|auto")]
     pub parallel: Option<Parallel>,
     /// Start no further workload once more than this many have failed
     ///
-    /// Without it, a rollout stops at the first failure, but not for a workload that is inconclusive because it is idle.
+    /// By default, the first failure stops a rollout. A workload that is inconclusive because it is idle does not.
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
     /// Roll each failed workload back, and go on with the others

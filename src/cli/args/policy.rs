@@ -30,8 +30,8 @@ pub struct PolicyFlags {
     pub steps: Option<Steps>,
     /// Wait after each step, or manual [default: 1m, or none for most increases]
     ///
-    /// With manual, the run stops after each step but the last until you approve the next one: at the prompt on a
-    /// terminal, otherwise with `resume` after exit code 9. --yes does not approve steps.
+    /// With manual, you approve each step after the first. On a terminal, kapr prompts; otherwise it exits with 9, and
+    /// you run `resume`. --yes does not approve steps.
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = Pause::parse)]
     pub pause: Option<Pause>,
     /// How long the pods of a step must stay ready [default: 10s]

@@ -19,8 +19,8 @@ use crate::error::{CommandError, CommandResult};
 pub struct PrometheusFlags {
     /// URL of Prometheus or a compatible server [default: discovered in the cluster]
     ///
-    /// Each Prometheus flag has a variable, such as `KAPR_PROMETHEUS_URL`. The variables apply together, if no flag, file
-    /// or record names a server.
+    /// Each Prometheus flag has an environment variable, such as `KAPR_PROMETHEUS_URL`. The variables apply as a set
+    /// if no flag, file or record names a server.
     #[arg(long, value_name = "URL", conflicts_with = "prometheus_service")]
     pub prometheus_url: Option<String>,
     /// In-cluster Service as NAMESPACE/NAME:PORT, prefixed with https: for TLS

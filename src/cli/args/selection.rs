@@ -34,7 +34,7 @@ pub struct SelectionArgs {
     pub all_namespaces: bool,
     /// Recommendations: a file, directory, URL or - (stdin)
     ///
-    /// May be repeated. Names select from the file.
+    /// May be repeated. Name workloads to select only those from the file.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::AnyPath)]
     pub filename: Vec<String>,
     /// Process the directory used in -f recursively

@@ -61,16 +61,18 @@ use crate::workflows::pipeline::Clusters;
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 
 const FILE_HELP: &str = "The workloads of these recommendations: a file, directory, URL or -";
-const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to keep are left out. COMMAND is not run while the current \
-    checkout has a decrease on a branch, or a value of `commit -f`, that is not validated.";
+const FILE_DETAILS: &str = "May be repeated. Workloads with nothing to adopt are skipped. COMMAND is not run while the \
+    checkout has an unvalidated decrease on a branch, or an unvalidated value from `commit -f`.";
 const FROM_HELP: &str = "With git: the workloads whose requests or limits the checked-out branch changes";
-const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, its values are validated and not stale, and the remote has no \
-    others on that branch. Let the merge check the commit too, as `gh pr merge --match-head-commit` does.";
+const FROM_DETAILS: &str = "COMMAND is run only if HEAD is pushed, its values are validated, nobody else has changed \
+    them, and the remote branch has no other values. Make COMMAND check the commit too, as \
+    `gh pr merge --match-head-commit` does.";
 
 /// Write validated values into the pod template without replacing pods
 ///
 /// Running pods are kept, and new pods get the values. If git, Argo CD, Flux or Helm manages the manifest, the values
-/// must come from there: the command after `--` applies them while the workloads are held.
+/// must come from there. The command after `--` applies them while kapr holds the workloads, so that their controllers
+/// replace no pods.
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = crate::cli::args::examples::ADOPT,

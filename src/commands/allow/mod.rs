@@ -34,9 +34,9 @@ const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 /// Specify at least the first four hex digits of a revision listed by `kubectl kapr denied`. Without a revision, this
 /// command lists the denied ones. A run in progress is not affected.
 ///
-/// For a run whose lowered values are in use, accepts the symptoms that you list, as `status --verify` suggests:
-/// cpu-pressure, usage, memory-pressure, throttling and more-pods until the value changes again, and the oom-kills,
-/// evictions and restarts so far. If you name no symptom, all of these symptoms are accepted.
+/// For a run whose lowered values are in use, accepts the symptoms that you name, as reported by `status --verify`.
+/// cpu-pressure, usage, memory-pressure, throttling and more-pods are accepted until the value changes again. For
+/// oom-kills, evictions and restarts, only past events are accepted. If you name no symptom, all are accepted.
 #[derive(Args, Clone, Debug)]
 pub struct AllowArgs {
     /// The workload, as TYPE/NAME or TYPE NAME, the revision or a prefix of it, and comma-separated symptoms

@@ -46,7 +46,7 @@ pub struct CheckArgs {
     /// Print only the RBAC manifests that grant the permissions a feature is missing
     #[arg(long, value_name = "FEATURE", value_parser = grant_parser(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
     pub grant: Option<RbacFeature>,
-    /// Check the permissions in all namespaces, as -A of other commands needs them
+    /// Check the permissions in all namespaces, as needed to run other commands with -A
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     #[command(flatten)]

@@ -69,9 +69,10 @@ use crate::workflows::renderers::tools_for;
 
 /// Commit values to a git repository, one commit per workload
 ///
-/// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner, and writes
-/// its validated values, the restored ones after a rollback, or those of -f for a review. Each edit is verified with kubectl kustomize and helm template: the workload gets the
-/// values, and nothing else changes in any environment. Other changes in the work tree are not committed. Never pushes.
+/// Finds the manifest, patch or Helm values behind each workload, starting from its Argo CD, Flux or Helm owner. Writes
+/// the workload's validated values, the values that a rollback restored, or the values from -f for review. Each edit is
+/// verified with kubectl kustomize and helm template: the workload gets the values, and nothing else changes in any
+/// environment. Other changes in the work tree are not committed. Never pushes.
 #[derive(Args, Clone, Debug, Default)]
 #[command(
     after_help = crate::cli::args::examples::COMMIT,
@@ -80,7 +81,8 @@ use crate::workflows::renderers::tools_for;
     mut_arg("filename", |arg| with_help(
         arg,
         "Commit the values of these recommendations for a review: a file, directory, URL or -",
-        "May be repeated. Refused on the deployed branch until they are validated. A rerun takes out values that have failed.",
+        "May be repeated. Refused on the deployed branch until the values are validated. A rerun removes values that \
+            have failed.",
     )),
     mut_arg("from", |arg| only_git(arg, "With git: only take the rejected values out of the checked-out branch", "The other values stay as they are.")),
 )]
@@ -90,8 +92,8 @@ pub struct CommitArgs {
     pub selection: SelectionArgs,
     /// Restore the requests and limits that this commit has changed; for a rebase merge, FIRST^..LAST
     ///
-    /// Run it on a new branch from the deployed one. A value that has changed since stays, and so does every other line. A
-    /// workload that is unready or in trouble gets back only what was lowered.
+    /// Use a new branch off the deployed branch. Values changed since that commit, and all other lines, are kept. A
+    /// workload that is unready or in trouble gets only its decreases reverted.
     #[arg(long, value_name = "COMMIT", conflicts_with_all = ["filename", "from"])]
     pub revert: Option<String>,
     /// A directory in the git work tree
@@ -102,7 +104,8 @@ pub struct CommitArgs {
     pub file: Option<PathBuf>,
     /// A Helm values file of the release; may be repeated, in Helm's order
     ///
-    /// The last one is edited. They apply to all selected workloads of one release, and are saved in .kapr.yaml for this cluster.
+    /// The last file is edited. The files apply to all selected workloads of one release, and are saved in .kapr.yaml
+    /// for this cluster.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "file")]
     pub values_file: Vec<PathBuf>,
     /// The release's chart in the repository; saved in .kapr.yaml
@@ -117,7 +120,8 @@ pub struct CommitArgs {
     /// With -f, also write the values of KRR or a VPA that only new pods can get; they get no canary
     #[arg(long, requires = "filename")]
     pub all_values: bool,
-    /// With --from git: also take out every workload for which adopt would refuse the merge, or whose owner ignores resources
+    /// With --from git: also take out every workload for which adopt would refuse the merge, or whose Argo CD or Flux
+    /// owner ignores changes to resources
     ///
     /// The values do not go on the deny-list, so they can be proposed again unless they have failed. A value that undoes a decrease stays.
     #[arg(long, requires = "from")]

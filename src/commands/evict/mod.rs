@@ -72,8 +72,8 @@ pub struct EvictArgs {
     /// Start the replacement of a Deployment's pod first
     ///
     /// Detaches the pod from its replica set, and evicts it once the replacement is available. A failure, --timeout or
-    /// Ctrl-C puts it back. A Deployment's pod that cannot surge stays with required, which is the default, and is evicted
-    /// with preferred. Other pods are evicted as usual.
+    /// Ctrl-C puts the pod back. If a Deployment's pod cannot surge, required (the default) leaves it running, and
+    /// preferred evicts it. Other pods are evicted as usual.
     #[arg(long, value_name = "WHEN", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "required", hide_possible_values = true)]
     pub surge: Option<surge::SurgeFlag>,
     /// Only pods not at the last run's values
@@ -97,13 +97,13 @@ pub struct EvictArgs {
     pub mode: ModeFlag,
     /// Maximum number of unavailable pods
     ///
-    /// Includes evicted pods whose replacement is not available yet. Applies to all selected workloads together,
-    /// or with --node to each. With --surge, it also bounds the extra pods.
+    /// Includes evicted pods whose replacement is not available yet. Applies to all selected workloads together, or
+    /// with --node to each workload. With --surge, also limits the extra pods.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
     /// Whether to evict a workload's other pods after a responder has failed
     ///
-    /// With stop, they stay, and the exit code is 8. By default, kapr asks, and with --yes it continues.
+    /// With stop, those pods stay, and the exit code is 8. By default, kapr asks, and with --yes it continues.
     #[arg(long, value_name = "ACTION", value_enum, hide_short_help = true)]
     pub on_responder_failure: Option<responders::FailureFlag>,
     /// Leave out the pods of daemon sets, as --node always does
@@ -117,7 +117,8 @@ pub struct EvictArgs {
     pub yes: bool,
     /// Preview without evicting: client or server
     ///
-    /// Shows each pod's responders and disruption budgets. server also sends a dry-run eviction, or with --surge the write that detaches the pod, to the API server.
+    /// Shows each pod's responders and disruption budgets. With server, the API server also dry-runs the eviction or,
+    /// with --surge, the write that detaches the pod.
     #[arg(
         long,
         value_name = "MODE",

@@ -64,7 +64,8 @@ pub struct RecommendArgs {
     /// Headroom above steady usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().request, value_parser = parse_percent)]
     pub request_margin: u32,
-    /// Headroom above peak usage, and above a throttled CPU limit; by default it is 25, and a limit that is still throttled is doubled
+    /// Headroom above peak usage, and above a throttled CPU limit. Without this flag, the headroom is 25, and a limit
+    /// that is still throttled is doubled
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     pub limit_margin: Option<u32>,
     /// The percentile of CPU usage that a request covers, from 50 to 100

@@ -25,8 +25,9 @@ pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serve the embedded cluster for kubectl and experiments, until Ctrl-C
 ///
-/// It has a Prometheus, and without -f five Deployments with usage history. `kubectl apply` needs --validate=false. Without --write-kubeconfig
-/// the kubeconfig goes to a temporary file, and also to stdout if that is not a terminal.
+/// The cluster has a Prometheus. Without -f, it also has five Deployments with usage history. `kubectl apply` needs
+/// --validate=false. Without --write-kubeconfig the kubeconfig goes to a temporary file, and also to stdout if that is
+/// not a terminal.
 #[derive(Args, Clone, Debug)]
 pub struct SandboxArgs {
     /// Also create the tutorial's git repository in this new or empty directory

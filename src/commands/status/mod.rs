@@ -53,9 +53,9 @@ use crate::workflows::records::{new_row, none_recorded, not_found};
 
 /// Show what workloads use, what is wrong, and what kapr has resized
 ///
-/// Without a name, lists the workloads of the namespace, those in trouble first. With one, leads with the worst finding,
-/// and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the workload
-/// of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
+/// Without a name, lists the workloads of the namespace, those in trouble first. With a name, shows the worst problem
+/// first, and lists each pod's readiness, restarts, last termination, usage, requests and limits. pod/NAME shows the
+/// workload of that pod. Usage comes from the metrics API, as for `kubectl top`. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = crate::cli::args::examples::STATUS, mut_arg("selector", |arg| arg.conflicts_with("watch")), mut_arg("workload", |arg| arg.help("The workloads, as [NAMESPACE/]TYPE/NAME or TYPE NAME; defaults to all in the namespace")))]
 pub struct StatusArgs {
@@ -72,8 +72,8 @@ pub struct StatusArgs {
     pub verify: bool,
     /// Exit with 10 if a run needs attention; with =all, also if any workload is in trouble
     ///
-    /// A run needs attention if it is unfinished, or if its workload is unhealthy at its values, has lost them, or has
-    /// regressed after a decrease.
+    /// A run needs attention if it is unfinished, or if its workload is unhealthy with the run's values, has lost those
+    /// values, or has regressed after a decrease.
     #[arg(long, value_name = "WHAT", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "runs", hide_possible_values = true, conflicts_with = "watch")]
     pub exit_code: Option<ExitScope>,
     #[command(flatten)]
