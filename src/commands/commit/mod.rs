@@ -84,7 +84,7 @@ use crate::workflows::renderers::tools_for;
         "May be repeated. Refused on the deployed branch until the values are validated. A rerun removes values that \
             have failed.",
     )),
-    mut_arg("from", |arg| only_git(arg, "With git: only take the rejected values out of the checked-out branch", "The other values stay as they are.")),
+    mut_arg("from", |arg| only_git(arg, "With git: only take rejected or conflicting values out of the checked-out branch", "The other values stay as they are.")),
 )]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct CommitArgs {

@@ -73,7 +73,8 @@ pub struct StatusArgs {
     /// Exit with 10 if a run needs attention; with =all, also if any workload is in trouble
     ///
     /// A run needs attention if it is unfinished, or if its workload is unhealthy with the run's values, has lost those
-    /// values, or has regressed after a decrease.
+    /// values, or has regressed after a decrease. A stalled `evict --surge` counts too, and with --verify, so does a
+    /// decrease that is Suspect or Unchecked.
     #[arg(long, value_name = "WHAT", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "runs", hide_possible_values = true, conflicts_with = "watch")]
     pub exit_code: Option<ExitScope>,
     #[command(flatten)]
