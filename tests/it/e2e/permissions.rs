@@ -94,23 +94,26 @@ fn check_prints_the_grant_that_the_built_in_roles_lack(
     #[values("edit", "admin")] role: &str,
 ) {
     let ns = TestNamespace::open(version, role);
+    // The grant's cluster-scoped objects are named after the user, so tests that run side by side need one each.
+    let user = format!("grantee-{role}");
+    let as_user = format!("--as={user}");
     ns.start(&deployment("web", 2), 2);
-    ns.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
-    wait_allowed(&ns, "grantee", &["list", "pods"]);
-    let checked = ns.kapr(&["check", "--as=grantee"]).expect(7);
+    ns.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), &format!("--user={user}")]);
+    wait_allowed(&ns, &user, &["list", "pods"]);
+    let checked = ns.kapr(&["check", &as_user]).expect(7);
     assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
     assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
-    let grant_yaml = ns.kapr(&["check", "--as=grantee", "--grant"]).stdout;
+    let grant_yaml = ns.kapr(&["check", &as_user, "--grant"]).stdout;
     assert!(checked.stdout.contains(&grant_yaml), "{}", checked.stdout);
-    let refused = ns.rollout("web", SET, &["--as=grantee"]).expect(7);
+    let refused = ns.rollout("web", SET, &[&as_user]).expect(7);
     assert!(refused.stderr.contains("no permission to patch pods/resize"), "{}", refused.stderr);
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     // The manifests that `check` prints are sufficient.
     ns.try_kubectl(&["apply", "-f", "-"], &grant_yaml).unwrap();
-    wait_allowed(&ns, "grantee", &["patch", "pods", "--subresource=resize"]);
-    ns.kapr(&["check", "--as=grantee"]).expect(0);
-    ns.rollout("web", SET, &["--as=grantee", "--steps=100%"]).expect(0);
+    wait_allowed(&ns, &user, &["patch", "pods", "--subresource=resize"]);
+    ns.kapr(&["check", &as_user]).expect(0);
+    ns.rollout("web", SET, &[&as_user, "--steps=100%"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
 }
 
