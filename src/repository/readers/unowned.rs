@@ -51,10 +51,13 @@ pub(super) fn declared<'a>(Scope { subject, snapshot, source }: Scope<'a>, file:
         }
 
         let is_elsewhere = subject.live.knows_cluster() && !is_cluster(subject, entry.cluster.as_ref());
-        let relation = match is_release(subject, &entry) {
-            true if !is_elsewhere => Relation::Same,
-            true if is_only_file => Relation::Unused,
-            _ => Relation::Other,
+        let is_own_release = is_release(subject, &entry);
+        let relation = if is_own_release && !is_elsewhere {
+            Relation::Same
+        } else if is_own_release && is_only_file {
+            Relation::Unused
+        } else {
+            Relation::Other
         };
         readers.push(Reader { name: entry.label(), relation, kind: ReaderKind::Declared(helm) });
     }

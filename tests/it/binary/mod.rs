@@ -26,6 +26,7 @@ mod prometheus;
 mod recommend;
 #[cfg(unix)]
 mod released_json;
+#[cfg_attr(not(unix), expect(dead_code, reason = "most tests that use it need sh"))]
 mod repository;
 #[cfg(unix)]
 mod review;

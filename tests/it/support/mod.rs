@@ -2,7 +2,6 @@
 
 pub mod cpu_load;
 #[cfg(test)]
-#[cfg(test)]
 pub mod effort;
 #[cfg(test)]
 pub mod eventually;

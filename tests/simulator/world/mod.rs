@@ -58,6 +58,7 @@ impl World {
         self
     }
 
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only the tests of responders use it, and they need sh"))]
     pub const fn lifecycle(mut self, lifecycle: Lifecycle) -> Self {
         self.config.lifecycle = lifecycle;
         self

@@ -153,10 +153,12 @@ async fn rbac_yaml_covers_every_request() {
         let Some(access) = access_of(&request) else { continue };
         // A rollback asks admission about lower values only if the user may also adopt them.
         let asks_admission = request.query.contains("dryRun") && access.resource != "pods/resize";
-        let name = match request.path.contains("/namespaces/shop") {
-            true if asks_admission => "kapr-adopt",
-            true => "kapr-rollout",
-            false => "kapr-cluster",
+        let name = if !request.path.contains("/namespaces/shop") {
+            "kapr-cluster"
+        } else if asks_admission {
+            "kapr-adopt"
+        } else {
+            "kapr-rollout"
         };
         let role = roles.iter().find(|role| role["metadata"]["name"] == name).unwrap();
         assert!(grants(role, &access), "{name} lacks {access:?} for {}?{}", request.path, request.query);
