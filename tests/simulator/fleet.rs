@@ -92,8 +92,15 @@ impl Member {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RunState {
     Active,
+    RollingBack,
     Validated,
     Failed(Instant),
+}
+
+impl RunState {
+    const fn is_unfinished(self) -> bool {
+        matches!(self, Self::Active | Self::RollingBack)
+    }
 }
 
 /// The state of each workload's run, according to its record.
@@ -116,7 +123,7 @@ impl RecordedRuns {
         let resources = |pod: &Value| pod["spec"]["containers"][0]["resources"].clone();
         if plural == "pods" && before.is_some_and(|before| resources(before) != resources(after)) {
             let workload = after["metadata"]["labels"]["app"].as_str().unwrap();
-            if self.by_workload.get(workload) != Some(&RunState::Active) {
+            if !self.by_workload.get(workload).is_some_and(|state| state.is_unfinished()) {
                 self.resized_without_run.insert(workload.to_owned());
             }
         }
@@ -132,6 +139,7 @@ impl RecordedRuns {
             for entry in append["entries"].as_array().into_iter().flatten() {
                 let state = match (entry["entry"].as_str(), entry["ending"]["outcome"].as_str()) {
                     (Some("runStarted"), _) => RunState::Active,
+                    (Some("rollbackStarted"), _) => RunState::RollingBack,
                     (Some("ended"), Some("ValidatedWithoutPersistence")) => RunState::Validated,
                     (Some("ended"), _) => RunState::Failed(Instant::now()),
                     _ => continue,
@@ -160,10 +168,12 @@ impl RecordedRuns {
         let started = || self.started.iter().filter_map(state);
         // Runs that end at this instant may have ended after the workload was scheduled.
         let failed = started().filter(|state| matches!(state, RunState::Failed(at) if *at < Instant::now()));
+        let has_earlier_ended = earlier.iter().all(|other| state(other).is_some_and(|state| !state.is_unfinished()));
+        let finishes_rollback = self.by_workload.get(name) == Some(&RunState::RollingBack);
         let limits = [
-            (earlier.iter().all(|other| state(other).is_some_and(|state| state != RunState::Active)), "--waves"),
-            (started().filter(|state| *state == RunState::Active).count() < scenario.parallel, "--parallel"),
-            (failed.count() <= scenario.failure_budget(), "--max-failed"),
+            (has_earlier_ended || finishes_rollback, "--waves"),
+            (started().filter(|state| state.is_unfinished()).count() < scenario.parallel, "--parallel"),
+            (failed.count() <= scenario.failure_budget() || finishes_rollback, "--max-failed"),
         ];
         let broken = limits.into_iter().filter(|(holds, _)| !holds);
         self.violations.extend(broken.map(|(_, flag)| format!("{name} starts against {flag}")));
@@ -229,6 +239,26 @@ async fn simulate(scenario: &Arc<FleetScenario>) -> String {
     };
     check_end(&sandbox, scenario, &runs.lock().unwrap(), exit);
     format!("{attempt}: exit {exit}")
+}
+
+/// The rerun exceeds its budget before it reaches the two workloads whose rollback was interrupted.
+#[tokio::test(start_paused = true)]
+async fn a_rerun_finishes_the_interrupted_rollbacks() {
+    let replicas_and_harm = [(4, true), (2, true), (4, false), (2, true), (4, true), (2, true), (1, false), (1, false)];
+    let members = replicas_and_harm.into_iter().enumerate();
+    let members =
+        members.map(|(index, (replicas, is_harmed))| Member { name: format!("app{index}"), replicas, is_harmed });
+    let scenario = FleetScenario {
+        members: members.collect(),
+        policy: "--steps 1,100% --pause 5s".to_owned(),
+        waves: "100%",
+        parallel: 4,
+        max_failed: "0",
+        kill_after: Some(Duration::from_millis(4110)),
+        ..FleetScenario::of(51_251_195)
+    };
+
+    assert_eq!(Box::pin(simulate(&Arc::new(scenario))).await, "rerun: exit 3");
 }
 
 #[test]

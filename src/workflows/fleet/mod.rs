@@ -154,6 +154,7 @@ fn schedule_slots(workloads: &[&Surveyed<'_>], waves: Option<&Waves>) -> Vec<Sch
         cluster: cluster(&contexts[member]),
         awaits_room: surveyed.lacks_room(),
         is_cut: surveyed.member.is_cut,
+        is_rolling_back: surveyed.member.is_rolling_back,
     });
     slots.collect()
 }

@@ -292,6 +292,7 @@ async fn survey_control(
     }
 
     member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
+    member.is_rolling_back = request.action != ControlAction::Abort && run.is_rolling_back();
     member.is_adopting = request.action != ControlAction::RollBack && run.is_adopting();
     if request.args.selection.all && !request.args.yes {
         let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());

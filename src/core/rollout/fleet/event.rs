@@ -100,6 +100,9 @@ pub(crate) struct FleetMember {
     /// The command ends or undoes its run, which no earlier wave may block.
     #[serde(skip)]
     pub restores: bool,
+    /// An earlier command has begun its rollback, and was stopped.
+    #[serde(skip)]
+    pub is_rolling_back: bool,
     /// Counts only a run of the same revision that is not rolling back.
     #[serde(skip)]
     pub has_unfinished_or_validated_run: bool,
@@ -156,6 +159,7 @@ impl FleetMember {
             is_refused_by_branch: false,
             doubt: None,
             restores: false,
+            is_rolling_back: false,
             has_unfinished_or_validated_run: false,
             run_origin: None,
             uses_approval: false,
@@ -185,6 +189,8 @@ impl FleetMember {
             let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
             run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
         };
+        let is_rolling_back =
+            matches!(preflight.start_decision(spec), StartDecision::Resume(run) if run.is_rolling_back());
         let shortage = preflight.shortages().first().map(ToString::to_string);
         let ((policy, not_checked), is_single) =
             (preflight.effective_checks(spec), preflight.plan.eligible().count() == 1);
@@ -219,6 +225,8 @@ impl FleetMember {
                 .then_some("its pods have crashed at their values")
                 .or(was_aborted(preflight, spec)
                     .then_some("an aborted run left the values unvalidated; run rollback first")),
+            restores: is_rolling_back,
+            is_rolling_back,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             warning: preflight
                 .too_large_warning(spec)

@@ -152,6 +152,8 @@ pub(crate) struct ScheduleSlot {
     pub awaits_room: bool,
     /// Its run lowers a value.
     pub is_cut: bool,
+    /// Its rollback was interrupted, so pods may still have values that have failed.
+    pub is_rolling_back: bool,
 }
 
 /// The workloads whose failures are counted together.
@@ -254,16 +256,37 @@ impl FleetScheduler {
     /// Starts the next workload, if one may start, and returns its index. A wave starts once the previous one has
     /// finished. A workload that awaits approval counts as unfinished.
     pub(crate) fn start_next(&mut self) -> Option<usize> {
-        if self.stopped.is_some() || self.is_budget_exceeded() {
+        if self.stopped.is_some() {
             return None;
         }
+
+        let next = if self.is_budget_exceeded() { self.next_interrupted_rollback() } else { self.next_in_wave() }?;
+        self.members[next].1 = MemberState::Running;
+        self.trials.entry(self.members[next].0.peers()).or_default().start();
+        Some(next)
+    }
+
+    /// The failure budget keeps values from spreading, so it does not apply to a rollback that has begun.
+    fn next_interrupted_rollback(&self) -> Option<usize> {
+        self.members.iter().position(|(slot, state)| {
+            slot.is_rolling_back && *state == MemberState::Pending && self.running_in(slot.cluster).all < self.parallel
+        })
+    }
+
+    fn running_in(&self, cluster: usize) -> Tally {
+        let mut running = Tally::default();
+        for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
+            if slot.cluster == cluster {
+                running.count(*slot);
+            }
+        }
+        running
+    }
+
+    fn next_in_wave(&self) -> Option<usize> {
         let is_finished =
             |state: &MemberState| matches!(state, MemberState::Finished(outcome) if !outcome.awaits_approval());
         let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
-        let mut running_by_cluster = BTreeMap::<usize, Tally>::new();
-        for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
-            running_by_cluster.entry(slot.cluster).or_default().count(*slot);
-        }
         let may_free_room = |(slot, state): &&(ScheduleSlot, MemberState)| {
             slot.wave == wave && !slot.awaits_room && !matches!(state, MemberState::Finished(_))
         };
@@ -276,16 +299,13 @@ impl FleetScheduler {
             if !is_due || !seen_clusters.insert(slot.cluster) {
                 return false;
             }
-            let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
+            let running = self.running_in(slot.cluster);
             let limit = self.concurrency(slot.cluster);
             let trials = self.trials.get(&slot.peers()).filter(|_| self.rule == StopRule::CommonCause);
             let is_admitted = trials.is_none_or(|trials| trials.admit_another(self.parallel));
             is_admitted && running.all < limit.all && (!slot.is_cut || running.cuts < limit.cuts)
         };
-        let next = self.members.iter().position(may_start)?;
-        self.members[next].1 = MemberState::Running;
-        self.trials.entry(self.members[next].0.peers()).or_default().start();
-        Some(next)
+        self.members.iter().position(may_start)
     }
 
     pub(crate) fn ended(&mut self, member: usize, outcome: Outcome) {

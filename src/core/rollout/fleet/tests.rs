@@ -84,6 +84,20 @@ fn invalid_numbers_are_rejected() {
 }
 
 #[test]
+fn only_an_interrupted_rollback_starts_beyond_the_failure_budget() {
+    let slot = |(wave, is_rolling_back)| ScheduleSlot { wave, is_rolling_back, ..ScheduleSlot::default() };
+    let (parallel, max_failed) = (1, 0);
+    let mut fleet = FleetScheduler::new([(0, false), (0, false), (0, true), (1, true)].map(slot), parallel, max_failed);
+    assert_eq!(fleet.start_next(), Some(0));
+
+    for (failed, next) in [(0, Some(2)), (2, Some(3)), (3, None)] {
+        fleet.ended(failed, Outcome::Failed);
+        assert_eq!((fleet.start_next(), fleet.start_next()), (next, None));
+    }
+    assert_eq!(fleet.exit(), Exit::RolledBack);
+}
+
+#[test]
 fn a_wave_starts_after_the_previous_one_finishes() {
     let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, ..ScheduleSlot::default() });
     let (parallel, max_failed) = (2, 0);
