@@ -295,8 +295,11 @@ impl World {
         text(&pod["metadata"]["name"]).to_owned()
     }
 
+    /// Without those that are terminating, which no rollback resizes.
     pub fn pods(&self) -> Vec<Size> {
-        self.sandbox.view().list("pods", NAMESPACE).into_iter().map(Size::of).collect()
+        let view = self.sandbox.view();
+        let pods = view.list("pods", NAMESPACE).into_iter();
+        pods.filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()).map(Size::of).collect()
     }
 
     pub fn limits(&self) -> BTreeSet<u64> {

@@ -191,7 +191,7 @@ impl Forge {
         self.as_reviewer(|| self.world.git(&["rebase", "--quiet", "--strategy-option=theirs", DEPLOYED]));
     }
 
-    /// Whether the pushed branch is where the clone last saw it. kapr does not fetch, so a merge must check this itself.
+    /// Whether the pushed branch is where the clone last saw it. `plan` does not ask the remote, but `adopt` does.
     pub fn is_branch_as_fetched(&self) -> bool {
         let pushed = self.world.try_git(&self.remote(), &["rev-parse", &self.branch()]).unwrap();
         pushed == self.in_clone(&["rev-parse", "@{upstream}"])

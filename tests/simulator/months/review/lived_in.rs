@@ -17,7 +17,7 @@ impl Simulation {
             serde_json::Deserializer::from_str(&ran.output.stdout).into_iter().next()?.ok()?;
         let decisions = items(&plan["review"]["decisions"]);
         let is_open = decisions.iter().any(|one| matches!(text(&one["decision"]), "Refused" | "NeedsCanary"));
-        if decisions.is_empty() || is_open || !forge.is_pushed() {
+        if decisions.is_empty() || is_open || !forge.is_pushed() || !forge.is_branch_as_fetched() {
             return None;
         }
 
@@ -58,7 +58,9 @@ impl Simulation {
                 .iter()
                 .chain([&before.template])
                 .all(|old| mebibytes(&after.template[1]) < mebibytes(&old[1]));
-            if is_cut && after.pods.contains(&after.template) {
+            // The sync also takes back a patch of the template, which is no cut.
+            let is_merged = before.git[1] != after.git[1];
+            if is_cut && is_merged && after.pods.contains(&after.template) {
                 self.cover("a cut is merged by hand");
                 let ran = Box::pin(self.run(&format!("status {} --verify", reference(workload)), None)).await;
                 if !ran.output.stderr.contains("Prometheus") {

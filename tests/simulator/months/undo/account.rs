@@ -35,6 +35,9 @@ pub struct Account {
     pub earlier: BTreeMap<Key, BTreeSet<u32>>,
     /// The cuts of all branches.
     proposed: Vec<Proposal>,
+    /// What each pod had before the last change, by UID. A canary ends a cut that was never kept, and its rollback gives
+    /// the pod that amount again.
+    baselines: BTreeMap<String, Amounts>,
 }
 
 struct Proposal {
@@ -48,16 +51,19 @@ struct Place<'a> {
     name: &'a str,
     /// `None` for a pod that the undo has created.
     before: Option<&'a Amounts>,
+    /// Only a pod has one.
+    uid: Option<&'a str>,
     after: &'a Amounts,
 }
 
 fn places<'a>(before: &'a Snapshot, after: &'a Snapshot) -> Vec<Place<'a>> {
     let mut places = vec![
-        Place { name: "git", before: Some(&before.git), after: &after.git },
-        Place { name: "the template", before: Some(&before.template), after: &after.template },
+        Place { name: "git", uid: None, before: Some(&before.git), after: &after.git },
+        Place { name: "the template", uid: None, before: Some(&before.template), after: &after.template },
     ];
     for (uid, pod) in &after.pods {
-        places.push(Place { name: &pod.name, before: before.pods.get(uid).map(|old| &old.actual), after: &pod.actual });
+        let before = before.pods.get(uid).map(|old| &old.actual);
+        places.push(Place { name: &pod.name, uid: Some(uid), before, after: &pod.actual });
     }
     places
 }
@@ -67,6 +73,7 @@ impl Account {
         self.origin = Some(origin);
         self.duty = Duty::Undo;
         self.earlier.clear();
+        self.baselines = before.pods.iter().map(|(uid, pod)| (uid.clone(), pod.actual.clone())).collect();
         self.extend_change(cut, before);
     }
 
@@ -108,6 +115,10 @@ impl Account {
         }
     }
 
+    pub fn highest_earlier(&self) -> Amounts {
+        self.earlier.iter().map(|(key, amounts)| (*key, *amounts.last().unwrap())).collect()
+    }
+
     pub fn is_restored(&self, amounts: &Amounts) -> bool {
         self.earlier.iter().all(|(key, earlier)| earlier.contains(&amounts[key]))
     }
@@ -130,7 +141,10 @@ impl Account {
         let new = place.after[&key];
         let message = format!("{key:?} of {} goes from {old} to {new}", place.name);
 
+        let baseline = place.uid.and_then(|uid| self.baselines.get(uid)).map(|amounts| amounts[&key]);
+
         match self.earlier.get(&key) {
+            None if self.origin == Some(Origin::Branch) && baseline == Some(new) => None,
             _ if new < old => Some(Violation { invariant: Invariant::UndoLowersNothing, message }),
             Some(earlier) if !earlier.contains(&new) => Some(Violation {
                 invariant: Invariant::UndoRestores,

@@ -201,7 +201,7 @@ impl Team {
         }
 
         self.cover("only git has the cut");
-        let earlier = self.account.earlier.iter().map(|(key, amounts)| (*key, *amounts.last().unwrap())).collect();
+        let earlier = self.account.highest_earlier();
         self.simulation.world.patch(self.workload, |manifest| write_amounts(manifest, &earlier)).await;
     }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use serde_json::Value;
 
 use super::Team;
+use super::snapshot::write_amounts;
 use crate::command_line::{items, text};
 use crate::invariants::Invariant;
 use crate::months::Ran;
@@ -21,12 +22,17 @@ enum Suggestion {
     Push,
     /// A deploy outside `adopt`.
     Deploy,
+    /// kapr has no command that takes only the undone values out of git.
+    RevertByHand,
+}
+
+fn results(ran: &Ran) -> impl Iterator<Item = Value> {
+    serde_json::Deserializer::from_str(&ran.output.stdout).into_iter::<Value>().map_while(Result::ok)
 }
 
 /// The `next` of the last JSON object that has one, or else the lines of the text form.
 fn next_lines(ran: &Ran) -> Vec<String> {
-    let objects = serde_json::Deserializer::from_str(&ran.output.stdout).into_iter::<Value>().map_while(Result::ok);
-    if let Some(result) = objects.filter(|object| object["next"].is_array()).last() {
+    if let Some(result) = results(ran).filter(|object| object["next"].is_array()).last() {
         return items(&result["next"]).iter().map(|line| text(line).to_owned()).collect();
     }
 
@@ -70,6 +76,7 @@ impl Team {
 
             match &step {
                 Suggestion::Kapr(command) => steps = self.follow(command).await,
+                Suggestion::RevertByHand => self.revert_by_hand(),
                 Suggestion::Push if !self.is_gitops => self.forge.push_deployed_from_clone(),
                 Suggestion::Push | Suggestion::Deploy => {
                     self.deploy()().await;
@@ -112,7 +119,24 @@ impl Team {
         // A successful run offers `rollback` as the way back, and not as a step that remains.
         let offers_way_back = exit_code == 0 && matches!(verb, "adopt" | "rollout");
         let steps = lines.iter().filter_map(|line| Suggestion::parse(line));
-        steps.filter(|step| !(offers_way_back && step.has_verb("rollback"))).collect()
+        let mut steps = steps.filter(|step| !(offers_way_back && step.has_verb("rollback"))).collect::<VecDeque<_>>();
+
+        let asks_for_edit = results(&ran).any(|result| result["remainingEdit"].is_string());
+        if asks_for_edit && !steps.iter().any(|step| step.has_verb("commit")) {
+            steps.push_front(Suggestion::RevertByHand);
+        }
+        steps
+    }
+
+    fn revert_by_hand(&mut self) {
+        if self.account.is_restored(&self.snapshot().git) {
+            return;
+        }
+
+        self.cover("git is reverted by hand");
+        let earlier = self.account.highest_earlier();
+        self.forge.edit_in_clone(self.workload, |manifest| write_amounts(manifest, &earlier));
+        self.forge.push_deployed_from_clone();
     }
 
     fn check_pods_restored(&mut self) {
