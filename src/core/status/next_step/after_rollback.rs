@@ -23,7 +23,8 @@ impl CurrentState<'_> {
 
         // A replacement must not get the values from git again.
         let only_evicts = commands.first().is_some_and(|first| first.verb == Verb::Evict);
-        commands.splice(..0, self.git_step(run).filter(|_| only_evicts));
+        let git_step = self.git_step(run).or_else(|| self.manifest_update(run));
+        commands.splice(..0, git_step.filter(|_| only_evicts));
 
         // A pod that does not fit may do so later.
         let retry = self.undo.eviction().map(|_| self.command("rollback").with_purpose(Purpose::Retry));

@@ -82,13 +82,14 @@ impl CurrentState<'_> {
         Some(self.rollout(&old)?.with_purpose(Purpose::ReturnToTemplate))
     }
 
-    /// `None` if the template and the pods have the values that stand.
+    /// `None` if no step is left to give the template and the pods the values that stand.
     pub(super) fn keeping(&self, run: &Run, facts: &RemedyFacts) -> Option<Next> {
         let Observed { workload, record, .. } = self.observed;
         let step = match &self.standing.todo {
             Todo::Accept(values) => return self.acceptance(values, run, facts),
             Todo::Nothing if self.check.has_other_values() => NextStep::Resize(self.rollout(&self.standing.values())?),
             Todo::Nothing => return None,
+            Todo::Keep if self.manifest_update(run).is_some() && self.lacks_only_unmerged_cuts() => return None,
             Todo::Keep | Todo::Restore if record.pending_persistence().is_some() => {
                 NextStep::Deploy(self.command("persist status"))
             }
@@ -106,6 +107,13 @@ impl CurrentState<'_> {
         };
         let check_time = step.commands().iter().any(Suggestion::measures).then(|| self.check_time(run));
         Some(Next { check_time, ..step.or(self.rollback(run)) })
+    }
+
+    /// `adopt` leaves such cuts to their pull request, so it would write nothing.
+    fn lacks_only_unmerged_cuts(&self) -> bool {
+        let template = &self.observed.workload.template;
+        let unmerged_cuts = lowered(&self.standing.unmerged, [template]);
+        contains_values(&unmerged_cuts, &self.standing.missing_from(template))
     }
 
     /// For cuts that had no analysis although there is a Prometheus, unless this view has just measured them.

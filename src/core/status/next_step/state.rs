@@ -156,7 +156,7 @@ impl<'a> CurrentState<'a> {
     }
 
     /// For values that kapr has written to the template alone.
-    fn manifest_update(&self, run: &Run) -> Option<Suggestion> {
+    pub(super) fn manifest_update(&self, run: &Run) -> Option<Suggestion> {
         let workload = self.observed.workload;
         let is_in_manifest =
             workload.managed_by.is_some() || workload.owner().is_some() || run.is_adopted_from_manifest();
