@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use kapr::sandbox::SeededRng;
+use rstest::rstest;
 use tokio::time::{Instant, sleep};
 
 use crate::environment::NAMESPACE;
@@ -196,4 +197,24 @@ async fn a_rollback_does_not_wait_for_the_back_off_of_a_stopped_container() {
 
     shop.kapr("rollback deployment/web --yes --timeout 30s").await.succeeds();
     assert_eq!(shop.pod_values("web"), [BEFORE_RUN]);
+}
+
+/// `adopt` writes the values of both runs, and `rollback` undoes only the second.
+#[rstest]
+#[case::raise("limits.memory=256Mi", "requests.cpu=300m,requests.memory=64Mi,limits.memory=256Mi")]
+#[case::cut("requests.memory=32Mi", "requests.cpu=300m,requests.memory=32Mi,limits.memory=128Mi")]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: &str, #[case] want: &str) {
+    let shop = World::new().deployment("web", 2, "requests.cpu=300m,requests.memory=64Mi,limits.memory=128Mi");
+    let shop = shop.start().await;
+    shop.kapr(&format!("rollout deployment/web --set {earlier} {AT_ONCE}")).await.succeeds();
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=100m {AT_ONCE}")).await.succeeds();
+    shop.kapr("adopt deployment/web --yes").await.succeeds();
+    let pods = shop.pod_names("web");
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+
+    assert_eq!(shop.pod_values("web"), [want; 2]);
+    assert_eq!(shop.template_values("web"), want);
+    assert_eq!(shop.pod_names("web"), pods);
 }

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::KeptValue;
+use super::{KeptValue, Run};
 use crate::core::model::pod::PodUid;
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{ContainerResources, Resources, Slot};
 use crate::core::record::persist::{PolicyType, ResourceBlocks};
 
 /// The planned template change. Recorded before the first write.
@@ -111,6 +111,28 @@ impl Adoption {
             let mut higher = Resources::default();
             higher.set(slot.key, desired.value(slot.key).max(previous.value(slot.key)));
             *previous = previous.with_values(&higher);
+        }
+        self
+    }
+
+    /// This adoption, as if the template had already had the values that it has carried for earlier runs. The rollback of
+    /// `run` leaves those on the pods, so new pods must get them too.
+    #[must_use]
+    pub(crate) fn without_earlier_runs(mut self, run: &Run) -> Self {
+        for (name, previous) in &mut self.previous {
+            let Some(desired) = self.desired.get(name) else { continue };
+
+            let mut carried = Resources::default();
+            for (key, _) in previous.values().present() {
+                let slot = Slot { container: name.clone(), key };
+                let is_undone = run.started.target.amount(&slot).or(run.undone_edits.amount(&slot)).is_some();
+                carried.set(key, desired.value(key).filter(|_| !is_undone));
+            }
+
+            let block = previous.with_values(&carried);
+            if block.values().without_zero_limits().request_above_limit().is_none() {
+                *previous = block;
+            }
         }
         self
     }

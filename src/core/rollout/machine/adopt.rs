@@ -194,6 +194,11 @@ impl Rollout {
         Progress::Changed
     }
 
+    /// What the rollback takes back of a finished adoption.
+    fn part_to_undo(&self, adoption: Adoption) -> Adoption {
+        adoption.keeping(&self.run.started.kept).without_earlier_runs(&self.run)
+    }
+
     /// Restores the template before the pods, so that new pods do not get the values again.
     pub(super) fn restore_template(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let Some(state) = self.run.adoption.clone() else { return Progress::Continue };
@@ -201,9 +206,10 @@ impl Rollout {
             self.end_undo(None, out);
             return Progress::Changed;
         };
-        let is_kept =
-            matches!(&self.run.adoption, Some(AdoptionState::Finished(_))) && !self.run.started.kept.is_empty();
-        if is_kept && adoption.clone().keeping(&self.run.started.kept).previous == adoption.desired {
+        let is_finished = matches!(&self.run.adoption, Some(AdoptionState::Finished(_)));
+        let to_undo = self.part_to_undo(adoption.clone());
+        let spares_values = !self.run.started.kept.is_empty() || to_undo != adoption;
+        if is_finished && spares_values && to_undo.previous == adoption.desired {
             self.end_undo(None, out);
             return Progress::Changed;
         }
@@ -296,9 +302,7 @@ impl Rollout {
             let task = match self.run.adoption.clone() {
                 None => AdoptionTask::Plan { manifest_deadline: None },
                 Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { manifest_deadline: until },
-                Some(AdoptionState::Finished(adoption)) => {
-                    AdoptionTask::PlanUndo(adoption.keeping(&self.run.started.kept))
-                }
+                Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(self.part_to_undo(adoption)),
                 Some(AdoptionState::InProgress(adoption)) if is_undoing => {
                     let template = observation.workload.view().map(|view| view.template.clone()).unwrap_or_default();
                     let undo = adoption.clone().undo_sparing(&self.run.started.kept, &template);

@@ -98,7 +98,7 @@ fn in_template(
     }
 
     let adoption = match run.adoption.clone() {
-        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => adoption,
+        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => adoption.without_earlier_runs(run),
         Some(AdoptionState::InProgress(adoption)) if adoption.manifest_deadline.is_none() => {
             if adoption.is_undo {
                 adoption.reversed()
