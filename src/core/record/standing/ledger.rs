@@ -14,6 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::live::{Facts, is_on_pod};
 use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
@@ -171,6 +172,28 @@ impl Ledger {
     pub(super) fn with_pods(mut self, pods: &[&PodView]) -> Self {
         if pods.iter().any(|pod| pod.unschedulable.is_some()) {
             self.undone.iter_mut().for_each(|undone| undone.only_lacked_room = false);
+        }
+        self
+    }
+
+    /// An undo does not bring back an earlier cut that the pods have lost, as after `helm rollback`. It returns to the
+    /// template's amount, which the pods now have.
+    pub(super) fn without_lost_cuts(mut self, facts: &Facts<'_>) -> Self {
+        for undone in &mut self.undone {
+            let Some(run) = RetainedRuns(facts.runs).get(undone.run) else { continue };
+            // Such a task names the amounts to restore.
+            if run.started.task.before().is_some() || facts.pods.is_empty() {
+                continue;
+            }
+
+            for (slot, change) in &mut undone.changes {
+                let Some(amount) = run.started.template.given(slot) else { continue };
+                let original = Setting { slot: slot.clone(), amount };
+                let is_back = facts.template.gives(&original) && facts.pods.iter().all(|pod| is_on_pod(pod, &original));
+                if is_back && amount > change.old && amount != change.tried {
+                    change.old = amount;
+                }
+            }
         }
         self
     }

@@ -172,6 +172,7 @@ impl Standing {
 
     pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
         let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions).with_pods(facts.pods);
+        let ledger = ledger.without_lost_cuts(facts);
         let restored = ledger.restored(Rejected::InTemplate(facts.template));
         let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
         let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };

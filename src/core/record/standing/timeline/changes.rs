@@ -233,6 +233,15 @@ impl ReleasedValue {
     }
 }
 
+/// A branch's canary also takes pods from an earlier cut back to the template. That is no part of the branch's change.
+fn without_ended_cuts(run: &RunSummary, mut values: Vec<ChangedValue>) -> Vec<ChangedValue> {
+    let is_own = |value: &ChangedValue| !run.started.template.is_return_from_cut(value.old, &value.new);
+    if run.started.is_from_git() && values.iter().any(is_own) {
+        values.retain(is_own);
+    }
+    values
+}
+
 impl ValueTimelines {
     /// The values that another client has resized since the last change by a run, and the others that a release has
     /// changed.
@@ -250,7 +259,7 @@ impl ValueTimelines {
     /// For the run that was just added.
     pub(super) fn note_run(&mut self, run: &RunSummary) {
         let values = run.started.target.settings().filter_map(|new| self.get(&new.slot)?.change_by(run, new));
-        let values = values.collect();
+        let values = without_ended_cuts(run, values.collect());
         self.changes.add_run(run, values);
     }
 
