@@ -35,7 +35,7 @@ use super::final_check::rollback::{ChangedValues, has_value};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::reports_values;
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::resources::{ContainerResources, Setting, format_set_flags};
+use crate::core::model::resources::{ContainerResources, Setting, contains_values, format_set_flags};
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::start_decision::can_roll_back;
@@ -229,7 +229,7 @@ impl<'a> Situation<'a> {
             let is_left = if change.is_undone() {
                 unrestored.iter().any(|pod| has_any(pod, &change.new_values()))
             } else {
-                self.has(change)
+                self.has(change) || self.was_adopted_last(change)
             };
             return if is_left { Rollback::NewRun } else { Rollback::Nothing };
         }
@@ -246,6 +246,15 @@ impl<'a> Situation<'a> {
         } else {
             Rollback::Nothing
         }
+    }
+
+    /// Git may then have the change even if the cluster has lost it, as after `helm rollback`. `commit` takes it out only
+    /// once a rollback is recorded.
+    fn was_adopted_last(&self, change: &Change) -> bool {
+        let adoption = self.last_run.filter(|run| run.started.task.is_adoption());
+        let finished = adoption.filter(|run| run.outcome() == Some(&RunOutcome::Persisted));
+        let values = change.new_values();
+        finished.is_some_and(|run| !values.is_empty() && contains_values(&run.started.target, &values))
     }
 
     /// The pods that have values which were rolled back.
