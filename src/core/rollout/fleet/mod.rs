@@ -6,6 +6,7 @@
 pub(crate) mod approval;
 pub(crate) mod common_cause;
 mod event;
+mod member;
 pub(crate) mod mode;
 pub(crate) mod overlaps;
 pub(crate) mod promotion;
@@ -13,8 +14,9 @@ mod requests_delta;
 pub(crate) mod starts;
 mod waves;
 
-pub(crate) use event::RequestsDelta;
-pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, Reselection, WorkloadOutcome};
+pub(crate) use event::{FleetEvent, FleetItem, FleetStarted, FleetTotals, Reselection, WorkloadOutcome};
+pub(crate) use member::FleetMember;
+pub(crate) use requests_delta::RequestsDelta;
 pub(crate) use waves::Waves;
 
 use std::cmp::Reverse;
