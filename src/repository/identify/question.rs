@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
-
 use super::guess::deployed::{lasting_mismatch, workload_mismatch};
 use super::guess::helmfile::{possible_environments, select_in_helmfiles};
-use super::guess::release::{InstalledValues, formerly_identical_files, installed_values};
+use super::guess::layers::only_layers;
 use super::guess::search::select;
 use super::{Basis, Sought};
 use crate::repository::Naming;
@@ -14,12 +12,10 @@ use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::saved::release_identity;
 
-use super::guess::facts::{Mismatch, Remaining, rule_out};
-use crate::repository::discovery::declaration::looks_shared;
+use super::guess::facts::{Remaining, rule_out};
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::error::{Absence, PlacementError};
-use crate::repository::files::{Snapshot, ancestors, folder};
-use crate::repository::json::{self, merge_maps};
+use crate::repository::files::Snapshot;
 use crate::repository::live::GitOpsOwner;
 use crate::repository::prefer::prefer;
 use crate::repository::render::build::Build;
@@ -101,7 +97,7 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
     if has_rivals && !subject.live.is_installed_by_helm() && !subject.definitions().is_empty() {
         return Some(Question::File { owner, choices: possible_manifests(subject, snapshot) });
     }
-    release_question(subject, snapshot)
+    release_question(sought, snapshot)
 }
 
 /// The values files of the workload's Helmfile release. Those of an environment that a fact contradicts would mislead.
@@ -144,7 +140,8 @@ fn confirming_question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nami
         .then(|| Question::File { owner: sought.subject.live.owner(), choices: vec![path] })
 }
 
-fn release_question(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<Question> {
+fn release_question(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<Question> {
+    let subject = sought.subject;
     let mut charts = subject.local_charts();
     // Argo CD leaves no trace of a chart that sets no label.
     if subject.live.release.is_none() && subject.live.chart_label().is_none() && subject.live.owner().is_some() {
@@ -157,40 +154,8 @@ fn release_question(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<Ques
     Some(Question::Release {
         release: release_identity(subject, None).qualified_name(),
         charts: charts.into_iter().map(|chart| if chart.is_empty() { "." } else { chart }.to_owned()).collect(),
-        values_files: installed_values(subject, snapshot)
-            .and_then(|installed| only_layers(subject, snapshot, installed))
-            .unwrap_or_default(),
+        values_files: only_layers(sought, snapshot).unwrap_or_default(),
     })
-}
-
-/// The one file that gives the installed values on top of the common files, with those.
-fn only_layers(subject: Subject<'_>, snapshot: Snapshot<'_>, installed: InstalledValues<'_>) -> Option<Vec<String>> {
-    let stable = installed.stable_paths();
-    let own_files = installed.suppliers(&stable).into_iter().filter(|file| !looks_shared(file));
-    let mut all = own_files.map(|file| with_common_files(subject, file, installed)).collect::<Vec<_>>();
-    all.retain(|layers| {
-        let mut values = json!({});
-        merge_maps(&mut values, &layers.iter().map(|file| installed.values_of(file)).collect::<Vec<_>>());
-        Mismatch::between(&values, installed.config).source.is_empty() && installed.other_layer(&values).is_none()
-    });
-    let former = formerly_identical_files(subject, snapshot);
-    all.pop().filter(|layers| all.is_empty() && former.iter().all(|file| layers.iter().any(|layer| layer == file)))
-}
-
-/// The files beside or above `file` that look shared and whose keys are all installed, and then `file`.
-fn with_common_files(subject: Subject<'_>, file: &str, installed: InstalledValues<'_>) -> Vec<String> {
-    let files = &subject.catalog.files;
-    let mut layers = vec![file.to_owned()];
-    for directory in ancestors(file).chain([""]) {
-        let beside = files.under(directory).filter(|other| folder(other) == directory && looks_shared(other));
-        for common in beside.filter(|other| subject.catalog.may_be_values(other) && !files.is_default_values(other)) {
-            let values = installed.values_of(common);
-            if json::leaves(&values).keys().all(|path| !json::get(installed.config, path).is_null()) {
-                layers.insert(0, common.to_owned());
-            }
-        }
-    }
-    layers
 }
 
 /// The manifests and kustomizations that render the workload. A base counts too, because it may have been applied.

@@ -70,6 +70,82 @@ fn the_only_file_that_has_had_the_values_is_the_source() {
     assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
 }
 
+/// The installed values after `helm upgrade --set` has changed one. Helm keeps the revision from before.
+fn with_hotfix(mut tree: WorkTree, old: &str, new: &str) -> WorkTree {
+    let release = tree.live.release.as_mut().unwrap();
+    release["earlier"] = json!([release["config"]]);
+    release["config"] = json_documents(&INSTALLED.replace(old, new)).remove(0);
+    tree
+}
+
+fn suggested_files(tree: &WorkTree) -> Vec<String> {
+    match tree.advice().question {
+        Some(Question::Release { values_files, .. }) => values_files,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[rstest]
+#[case::like_no_file("replicas: 5")]
+#[case::like_the_other_file("replicas: 9")]
+fn a_hotfix_and_an_undeployed_change_do_not_select_another_environment(#[case] hotfix: &str) {
+    let mut tree = with_hotfix(release(&INSTALLED.replace("replicas: 2", "replicas: 9")), "replicas: 2", hotfix);
+    commit(&mut tree, AFTER, "eu.yaml", &format!("{INSTALLED}cache: true\n"));
+
+    assert_eq!(source(&tree), None);
+    assert_eq!(suggested_files(&tree), [""; 0]);
+}
+
+#[test]
+fn a_hotfix_and_an_undeployed_change_leave_the_only_file_with_the_installed_facts() {
+    let mut tree = with_hotfix(release("site: us\n"), "replicas: 2", "replicas: 5");
+    commit(&mut tree, AFTER, "us.yaml", "site: us\ncache: true\n");
+    assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
+
+    commit(&mut tree, AFTER, "eu.yaml", &format!("{INSTALLED}cache: true\n"));
+    assert_eq!(suggested_files(&tree), ["eu.yaml"]);
+}
+
+#[test]
+fn a_later_change_of_another_environment_leaves_the_identical_file() {
+    let other = INSTALLED.replace("replicas: 2", "replicas: 9");
+    let mut tree = release(&other);
+    commit(&mut tree, AFTER, "us.yaml", &format!("{other}cache: true\n"));
+    assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
+}
+
+/// No file is identical, because the deploy sets the tag. The other environment's replicas may be a hotfix.
+#[rstest]
+#[case::only_replicas_differ("replicas: 2", "replicas: 9", &[])]
+#[case::a_fact_differs("site: www", "site: us", &["eu.yaml"])]
+fn only_a_fact_suggests_a_file(#[case] old: &str, #[case] new: &str, #[case] want: &[&str]) {
+    let tree = release(&INSTALLED.replace(old, new));
+    let tree = with_hotfix(tree, "replicas: 2", "replicas: 9\nimage: {tag: v7}\nkey: secret");
+    assert_eq!(suggested_files(&tree), want);
+}
+
+#[test]
+fn identical_layers_are_suggested() {
+    let mut tree = release(&INSTALLED.replace("replicas: 2", "replicas: 9"));
+    tree.live.release.as_mut().unwrap()["config"]["team"] = json!("a");
+    commit(&mut tree, LONG_BEFORE, "common.yaml", "team: a\n");
+    assert_eq!(suggested_files(&tree), ["common.yaml", "eu.yaml"]);
+}
+
+#[rstest]
+#[case::that_was_equal("site: www\n", &[])]
+#[case::that_differed("site: eu\n", &["common.yaml", "us.yaml"])]
+fn a_layer_is_not_suggested_beside_a_changed_one(#[case] at_deploy: &str, #[case] want: &[&str]) {
+    let mut tree = release("site: www\n");
+    tree.live.release.as_mut().unwrap()["config"] = json!({"site": "www", "team": "a"});
+    commit(&mut tree, LONG_BEFORE, "common.yaml", "team: a\n");
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", at_deploy);
+
+    commit(&mut tree, AFTER, "eu.yaml", &format!("{at_deploy}cache: true\n"));
+
+    assert_eq!(suggested_files(&tree), want);
+}
+
 /// Makes the last commit the tip of the deployed branch.
 pub(super) fn publish(tree: &mut WorkTree) {
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(tree.directory.path()).output().unwrap();

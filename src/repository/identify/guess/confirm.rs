@@ -4,7 +4,7 @@ use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{
-    InstalledValues, drop_files_of_other_releases, formerly_identical_files, installed_values, is_or_was_identical,
+    InstalledValues, drop_files_of_other_releases, former_versions, installed_values, is_or_was_identical,
 };
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -81,8 +81,10 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
 fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<String> {
     let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
     let chosen = files.last()?;
+    let installed = installed_values(subject, snapshot)?;
 
-    let mut rivals = formerly_identical_files(subject, snapshot);
+    let identical = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
+    let mut rivals = identical.map(|version| version.file).collect::<Vec<_>>();
     rivals.push(chosen);
     drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
     rivals.into_iter().find(|file| file != chosen).map(str::to_owned)

@@ -9,6 +9,7 @@ pub(super) mod declaration_check;
 pub(super) mod deployed;
 pub(super) mod facts;
 pub(super) mod helmfile;
+pub(super) mod layers;
 pub(super) mod release;
 pub(super) mod search;
 pub(super) mod unowned;

@@ -14,7 +14,7 @@
 //! - `apps/dex/values.yaml` is no rival to `apps/kong/values.yaml` if both `dex` and `kong` are installed. kapr lists
 //!   the names of the releases in all namespaces, or else in the command's.
 //! - A file that is identical but for the goal wins, unless another one fits an earlier revision of the release.
-//! - A file that was identical in a recent commit counts too, because its change may still wait for a deploy.
+//! - A file also counts as it was in a recent commit, because its change may still wait for a deploy.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
@@ -41,6 +41,12 @@ pub(crate) struct InstalledValues<'a> {
     pub config: &'a Value,
     /// Those of its last revisions.
     pub earlier: &'a [Value],
+}
+
+/// What a values file has, or has had.
+pub(crate) struct FileVersion<'a> {
+    pub file: &'a str,
+    pub values: Value,
 }
 
 impl<'a> InstalledValues<'a> {
@@ -71,7 +77,7 @@ impl<'a> InstalledValues<'a> {
         differences(values, self.config).iter().all(|path| is_same(path) || is_desired(path))
     }
 
-    fn is_identical(&self, values: &Value) -> bool {
+    pub(crate) fn is_identical(&self, values: &Value) -> bool {
         self.is_identical_but_for(values, &ContainerResources::new())
     }
 
@@ -114,17 +120,28 @@ impl<'a> InstalledValues<'a> {
         empty
     }
 
-    /// The files that may be the release's only values file.
-    pub(crate) fn agreeing_files(&self) -> Vec<&'a str> {
+    /// The files that may be the release's only values file, as they are now or in one of their `former` versions.
+    pub(crate) fn agreeing_files(&self, former: &[FileVersion<'a>]) -> Vec<&'a str> {
         let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
         let paths = if stable.is_empty() { &all_paths } else { &stable };
         let overlaps = |values: &Value| paths.iter().any(|path| !json::get(values, path).is_null());
-        let mut files = self.find_files(paths, |values| overlaps(values) && self.agrees(values));
+        let fits = |values: &Value| overlaps(values) && self.agrees(values);
+
+        let mut files = self.find_files(paths, fits);
+        for version in former.iter().filter(|version| fits(&version.values)) {
+            if !files.contains(&version.file) {
+                files.push(version.file);
+            }
+        }
+
         // Tags are promoted between environments, but a file with another image belongs to another application.
         let images = all_paths.iter().filter(|path| last_key(path) == "repository").collect::<Vec<_>>();
         let has_images =
             |values: &Value| images.iter().all(|path| json::get(values, path) == json::get(self.config, path));
-        prefer(&mut files, |file| self.documents(file).iter().any(has_images));
+        prefer(&mut files, |file| {
+            self.documents(file).iter().any(has_images)
+                || former.iter().any(|version| version.file == *file && has_images(&version.values))
+        });
         files
     }
 
@@ -144,18 +161,28 @@ impl<'a> InstalledValues<'a> {
 
     /// The files that are consistent with the release and have its values at some of the paths, most matches first.
     pub(crate) fn suppliers(&self, paths: &[JsonPath]) -> Vec<&'a str> {
-        let supplied = |values: &Value| {
-            let pairs = paths.iter().map(|path| (json::get(values, path), json::get(self.config, path)));
-            pairs.filter(|(value, installed)| !value.is_null() && value == installed).count()
-        };
-        let has_other_image = |values: &Value| {
-            let mut images = leaves(values).into_iter().filter(|(path, _)| last_key(path) == "repository");
-            images.any(|(path, image)| json::get(self.config, &path) != image)
-        };
-        let is_consistent = |values: &Value| contradictions(values, self.config) == 0 && !has_other_image(values);
-        let mut files = self.find_files(paths, |values| supplied(values) > 0 && is_consistent(values));
-        files.sort_by_cached_key(|file| Reverse(self.documents(file).iter().map(supplied).sum::<usize>()));
+        let mut files = self.find_files(paths, |values| self.is_supplier(values, paths));
+        files.sort_by_cached_key(|file| {
+            Reverse(self.documents(file).iter().map(|values| self.count_supplied(values, paths)).sum::<usize>())
+        });
         files
+    }
+
+    /// Whether `values` are consistent with the release, and have its values at some of the paths.
+    pub(crate) fn is_supplier(&self, values: &Value, paths: &[JsonPath]) -> bool {
+        self.count_supplied(values, paths) > 0
+            && contradictions(values, self.config) == 0
+            && !self.has_other_image(values)
+    }
+
+    fn count_supplied(&self, values: &Value, paths: &[JsonPath]) -> usize {
+        let pairs = paths.iter().map(|path| (json::get(values, path), json::get(self.config, path)));
+        pairs.filter(|(value, installed)| !value.is_null() && value == installed).count()
+    }
+
+    fn has_other_image(&self, values: &Value) -> bool {
+        let mut images = leaves(values).into_iter().filter(|(path, _)| last_key(path) == "repository");
+        images.any(|(path, image)| json::get(self.config, &path) != image)
     }
 
     /// The fewest of `files` that supply what all of them do, preferring the earlier ones.
@@ -192,21 +219,25 @@ pub(super) fn is_or_was_identical(subject: Subject<'_>, snapshot: Snapshot<'_>, 
     revisions.iter().chain([snapshot.edits]).any(|revision| is_identical_in(subject, revision, file))
 }
 
-/// The values files that had exactly the installed values when the release was deployed, or later, and have changed
-/// since.
-pub(crate) fn formerly_identical_files<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>) -> Vec<&'a str> {
-    let files = &subject.catalog.files;
-    if installed_values(subject, snapshot).is_none_or(|installed| installed.is_empty()) {
+/// The values files that have changed since the release was deployed, in each version from then on.
+pub(crate) fn former_versions<'a>(subject: Subject<'a>, installed: InstalledValues<'_>) -> Vec<FileVersion<'a>> {
+    if installed.is_empty() {
         return Vec::new();
     }
 
-    let mut changed = DeployHistory::of(subject).branch.changed_since(subject.live.deployed_at());
+    let files = &subject.catalog.files;
+    let history = DeployHistory::of(subject);
+    let mut changed = history.branch.changed_since(subject.live.deployed_at());
     changed.retain(|file| subject.catalog.may_be_values(file) && !files.is_default_values(file));
-    changed.retain(|file| {
-        let revisions = DeployHistory::of(subject).since_deploy(std::slice::from_ref(file));
-        revisions.iter().any(|revision| is_identical_in(subject, revision, file))
-    });
-    files.texts().map(|(file, _)| file).filter(|file| changed.contains(*file)).collect()
+
+    let mut versions = Vec::new();
+    for (file, _) in files.texts().filter(|(file, _)| changed.contains(*file)) {
+        for edits in &history.since_deploy(&[file.to_owned()]) {
+            let then = InstalledValues { snapshot: Snapshot { files, edits }, ..installed };
+            versions.push(FileVersion { file, values: then.values_of(file) });
+        }
+    }
+    versions
 }
 
 fn is_identical_in(subject: Subject<'_>, revision: &Edits, file: &str) -> bool {
@@ -218,7 +249,7 @@ fn is_identical_in(subject: Subject<'_>, revision: &Edits, file: &str) -> bool {
 /// revision stays too, because a hotfix with `--set` may have made the release equal to another environment.
 ///
 /// `values_of` is also asked for the recent revisions of `files_of`.
-pub(super) fn prefer_identical<'a, T>(
+pub(crate) fn prefer_identical<'a, T>(
     sought: Sought<'a>,
     snapshot: Snapshot<'a>,
     candidates: &mut Vec<T>,
@@ -229,15 +260,15 @@ pub(super) fn prefer_identical<'a, T>(
     let has = |candidate: &T, config: &'a Value| {
         InstalledValues { config, ..installed }.is_identical_but_for(&values_of(candidate, snapshot), sought.desired)
     };
-    let had = |candidate: &T| {
+    let had = |candidate: &T, config: &'a Value| {
         let revisions = DeployHistory::of(sought.subject).deployable(&files_of(candidate));
         let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..snapshot }));
-        values.any(|values| installed.is_identical(&values))
+        values.any(|values| InstalledValues { config, ..installed }.is_identical(&values))
     };
 
-    if candidates.iter().any(|one| has(one, installed.config) || had(one)) {
+    if candidates.iter().any(|one| has(one, installed.config) || had(one, installed.config)) {
         let configs = installed.earlier.iter().chain([installed.config]).collect::<Vec<_>>();
-        candidates.retain(|one| configs.iter().any(|config| has(one, config)) || had(one));
+        candidates.retain(|one| configs.iter().any(|config| has(one, config) || had(one, config)));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The candidate sources of a workload that no Argo CD or Flux owner points to.
 
 use super::release::{
-    InstalledValues, drop_files_of_other_releases, formerly_identical_files, installed_values, prefer_identical,
+    InstalledValues, drop_files_of_other_releases, former_versions, installed_values, prefer_identical,
 };
 use crate::repository::Naming;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
@@ -92,9 +92,6 @@ fn installed_chart_builds(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &N
 
     let mut files = possible_values_files(subject, naming, installed);
     if naming.file.is_none() {
-        let former = formerly_identical_files(subject, snapshot).into_iter().filter(|file| !files.contains(file));
-        files.extend(former.collect::<Vec<_>>());
-        drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
         prefer_identical(
             sought,
             snapshot,
@@ -112,8 +109,12 @@ pub(crate) fn possible_values_files<'a>(
     naming: &Naming,
     installed: InstalledValues<'a>,
 ) -> Vec<&'a str> {
-    let mut files =
-        if installed.is_empty() { installed.empty_files(subject.release_name()) } else { installed.agreeing_files() };
+    let former = if naming.file.is_none() { former_versions(subject, installed) } else { Vec::new() };
+    let mut files = if installed.is_empty() {
+        installed.empty_files(subject.release_name())
+    } else {
+        installed.agreeing_files(&former)
+    };
     if naming.file.is_none() {
         drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
     }
@@ -122,7 +123,7 @@ pub(crate) fn possible_values_files<'a>(
 
 /// The refusal for a release whose values are spread over several files.
 pub(super) fn split_values_error(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Option<PlacementError> {
-    let installed = installed_values(subject, snapshot).filter(|installed| installed.agreeing_files().is_empty())?;
+    let installed = installed_values(subject, snapshot).filter(|installed| installed.agreeing_files(&[]).is_empty())?;
     let mut files = installed.suppliers(&installed.stable_paths());
     // These belong to other releases.
     files.retain(|file| !subject.catalog.helmfiles.inputs.contains(*file));
