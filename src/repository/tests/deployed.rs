@@ -146,6 +146,23 @@ fn a_layer_is_not_suggested_beside_a_changed_one(#[case] at_deploy: &str, #[case
     assert_eq!(suggested_files(&tree), want);
 }
 
+/// The key comes from a file that only the deploy host has.
+#[rstest]
+#[case::after_the_deploy(AFTER, true)]
+#[case::before_the_deploy(BEFORE, false)]
+#[ignore = "needs helm"]
+fn an_undeployed_value_may_replace_one_from_outside_git(#[case] date: &str, #[case] is_confirmed: bool) {
+    let files = [("prod.yaml", "site: www\n"), ("test.yaml", "site: test\n")];
+    let mut tree = super::declarations::helmfile(&files, "{site: www, key: a, mail: b}");
+    tree.live.release.as_mut().unwrap()["deployedAt"] = json!(DEPLOYED_AT);
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "prod.yaml", "site: www\n");
+
+    commit(&mut tree, date, "prod.yaml", "site: www\nmail: c\n");
+
+    assert_eq!(tree.place().is_ok_and(|placement| placement.unverified().is_none()), is_confirmed);
+}
+
 /// Makes the last commit the tip of the deployed branch.
 pub(super) fn publish(tree: &mut WorkTree) {
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(tree.directory.path()).output().unwrap();

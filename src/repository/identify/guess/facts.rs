@@ -68,10 +68,10 @@ impl Mismatch {
         self.source.extend(other.source.into_iter().map(|(field, value)| (format!("{object}.{field}"), value)));
     }
 
+    /// Each side counts by itself. A value is not contradicted if the `other` revision of the source merely lacks it.
     pub(crate) fn keep_fields_of(&mut self, other: &Self) {
-        let fields = other.fields();
-        self.live.retain(|field, _| fields.contains(field));
-        self.source.retain(|field, _| fields.contains(field));
+        self.live.retain(|field, _| other.live.contains_key(field));
+        self.source.retain(|field, _| other.source.contains_key(field));
     }
 
     pub(crate) fn fields(&self) -> BTreeSet<&String> {
