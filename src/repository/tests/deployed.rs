@@ -146,6 +146,26 @@ fn a_layer_is_not_suggested_beside_a_changed_one(#[case] at_deploy: &str, #[case
     assert_eq!(suggested_files(&tree), want);
 }
 
+/// `us.yaml` had the installed replicas at the deploy, and so it may be a later layer, but only on top of a common file.
+#[rstest]
+#[case::a_common_file("common.yaml", AFTER, false)]
+#[case::a_layer_from_before_the_deploy("common.yaml", BEFORE, true)]
+#[case::the_file_of_an_environment("eu.yaml", AFTER, true)]
+fn an_undeployed_change_does_not_hide_a_layer(#[case] file: &str, #[case] date: &str, #[case] is_source: bool) {
+    let mut tree = with_hotfix(release("replicas: 9\n"), "replicas: 2", "replicas: 9");
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", "site: other\n");
+    commit(&mut tree, LONG_BEFORE, file, INSTALLED);
+
+    commit(&mut tree, date, "us.yaml", "replicas: 9\ncache: true\n");
+
+    if is_source {
+        assert_eq!(source(&tree).as_deref(), Some(file));
+    } else {
+        assert!(matches!(tree.place(), Err(PlacementError::Unconfirmed { .. })));
+        assert_eq!(suggested_files(&tree), [""; 0]);
+    }
+}
+
 /// The key comes from a file that only the deploy host has.
 #[rstest]
 #[case::after_the_deploy(AFTER, true)]

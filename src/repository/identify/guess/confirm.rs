@@ -7,6 +7,7 @@ use super::release::{
     InstalledValues, drop_files_of_other_releases, former_versions, installed_values, is_or_was_identical,
 };
 use crate::repository::consumers::stages::is_sibling_stage;
+use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
@@ -69,11 +70,22 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     }
 
     let values = installed.values_of(file);
-    if let Some(other) = installed.other_layer(&values) {
+    if let Some(other) = installed.other_layer(&values).or_else(|| former_layer(subject, installed, file)) {
         return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
     }
     let is_weak_guess = explicit.is_none() && installed.agrees_trivially(&values);
     (!installed.agrees(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
+}
+
+/// A file that supplied an installed value on top of a common `file`, and that has changed since the deploy.
+fn former_layer<'a>(subject: Subject<'a>, installed: InstalledValues<'_>, file: &str) -> Option<&'a str> {
+    if !looks_shared(file) {
+        return None;
+    }
+
+    let differing = installed.differing_paths(&installed.values_of(file));
+    let mut others = former_versions(subject, installed).into_iter().filter(|version| version.file != file);
+    Some(others.find(|version| installed.is_supplier(&version.values, &differing))?.file)
 }
 
 /// Another values file that had the installed values when they were deployed. The facts speak against it only because

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::facts::Mismatch;
+use super::facts::{Mismatch, is_volatile};
 use super::release::{FileVersion, InstalledValues, former_versions, installed_values, prefer_identical};
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::subject::Subject;
@@ -42,8 +42,8 @@ fn has_installed_facts(subject: Subject<'_>, installed: InstalledValues<'_>, ver
     let mut values = merged(installed, &common_files(subject, version.file, installed));
     merge_maps(&mut values, std::slice::from_ref(&version.values));
 
-    let mut missing = installed.stable_paths();
-    missing.retain(|path| json::get(&values, path) != json::get(installed.config, path));
+    let mut missing = installed.differing_paths(&values);
+    missing.retain(|path| !is_volatile(path));
     Mismatch::between(&values, installed.config).source.is_empty() && installed.suppliers(&missing).is_empty()
 }
 

@@ -155,8 +155,13 @@ impl<'a> InstalledValues<'a> {
 
     /// A file that supplies an installed value that `values` lack or contradict.
     pub(crate) fn other_layer(&self, values: &Value) -> Option<&'a str> {
+        self.suppliers(&self.differing_paths(values)).first().copied()
+    }
+
+    /// The paths of the installed values that `values` lack or contradict.
+    pub(crate) fn differing_paths(&self, values: &Value) -> Vec<JsonPath> {
         let differing = leaves(self.config).into_iter().filter(|(path, value)| json::get(values, path) != *value);
-        self.suppliers(&differing.map(|(path, _)| path).collect::<Vec<_>>()).first().copied()
+        differing.map(|(path, _)| path).collect()
     }
 
     /// The files that are consistent with the release and have its values at some of the paths, most matches first.
