@@ -201,14 +201,19 @@ async fn a_rollback_does_not_wait_for_the_back_off_of_a_stopped_container() {
 
 /// `adopt` writes the values of both runs, and `rollback` undoes only the second.
 #[rstest]
-#[case::raise("limits.memory=256Mi", "requests.cpu=300m,requests.memory=64Mi,limits.memory=256Mi")]
-#[case::cut("requests.memory=32Mi", "requests.cpu=300m,requests.memory=32Mi,limits.memory=128Mi")]
+#[case::raise("limits.memory=256Mi", "requests.cpu=100m")]
+#[case::cut("requests.memory=32Mi", "requests.cpu=100m")]
+#[case::added_value("limits.cpu=1 --allow-one-way", "requests.cpu=100m")]
+#[case::same_value("limits.memory=256Mi", "limits.memory=512Mi")]
+#[case::request_above_the_first_limit("requests.memory=200Mi,limits.memory=256Mi", "limits.memory=512Mi")]
+#[case::listed_again("limits.memory=256Mi", "requests.cpu=100m,limits.memory=256Mi")]
 #[tokio::test(start_paused = true)]
-async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: &str, #[case] want: &str) {
+async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: &str, #[case] later: &str) {
     let shop = World::new().deployment("web", 2, "requests.cpu=300m,requests.memory=64Mi,limits.memory=128Mi");
     let shop = shop.start().await;
     shop.kapr(&format!("rollout deployment/web --set {earlier} {AT_ONCE}")).await.succeeds();
-    shop.kapr(&format!("rollout deployment/web --set requests.cpu=100m {AT_ONCE}")).await.succeeds();
+    let want = &*shop.pod_values("web").remove(0);
+    shop.kapr(&format!("rollout deployment/web --set {later} {AT_ONCE}")).await.succeeds();
     shop.kapr("adopt deployment/web --yes").await.succeeds();
     let pods = shop.pod_names("web");
 

@@ -45,7 +45,7 @@ impl HazardReader<'_> {
 
         let path = WritePath::Undo { returns_to_run };
         let replicas = subject.replicas();
-        let write = rollback_write(&run, subject.workload, &replicas);
+        let write = rollback_write(&run, &subject.record.compacted.runs, subject.workload, &replicas);
         let hazards = self.find(&subject, &write, wanted).await;
         Findings { kept: kept_values(&hazards, path, &write, &replicas), hazards, path }
     }

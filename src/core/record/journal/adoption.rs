@@ -115,18 +115,21 @@ impl Adoption {
         self
     }
 
-    /// This adoption, as if the template had already had the values that it has carried for earlier runs. The rollback of
-    /// `run` leaves those on the pods, so new pods must get them too.
+    /// This adoption, as if the template had already had what `earlier` runs have left. The rollback of `run` leaves those
+    /// values on the pods, or returns the pods to them, so new pods must get them too.
     #[must_use]
-    pub(crate) fn without_earlier_runs(mut self, run: &Run) -> Self {
+    pub(crate) fn without_earlier_runs(mut self, run: &Run, earlier: &ContainerResources) -> Self {
         for (name, previous) in &mut self.previous {
             let Some(desired) = self.desired.get(name) else { continue };
 
             let mut carried = Resources::default();
-            for (key, _) in previous.values().present() {
+            for (key, adopted) in desired.values().present() {
                 let slot = Slot { container: name.clone(), key };
-                let is_undone = run.started.target.amount(&slot).or(run.undone_edits.amount(&slot)).is_some();
-                carried.set(key, desired.value(key).filter(|_| !is_undone));
+                if run.undoes(&slot) {
+                    carried.set(key, earlier.amount(&slot));
+                } else if previous.value(key).or(earlier.amount(&slot)).is_some() {
+                    carried.set(key, Some(adopted));
+                }
             }
 
             let block = previous.with_values(&carried);

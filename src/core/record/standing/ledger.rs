@@ -19,7 +19,7 @@ use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::template_revision::{TemplateRevision, is_released_after};
-use crate::core::record::journal::RunSummary;
+use crate::core::record::journal::{Run, RunSummary};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 
@@ -147,6 +147,24 @@ pub(crate) fn within_limits(mut old: ContainerResources, current: &ContainerReso
 /// The numbers of the runs that have last validated a value.
 pub(crate) fn runs_with_validated_values(runs: &[RunSummary]) -> BTreeSet<u32> {
     Ledger::of(runs).validated.values().map(|validated| validated.run).collect()
+}
+
+/// The validated values of the `earlier` runs that stand once `run` is rolled back. Of those that it undoes, only the ones
+/// that its pods had count.
+pub(crate) fn left_by_earlier_runs(run: &Run, earlier: &[RunSummary]) -> ContainerResources {
+    let summary = run.summary(run.started.run, run.at);
+    // Such a task names the amounts to restore.
+    let returns_to_baselines = run.started.task.before().is_none();
+
+    let mut left = ContainerResources::new();
+    for (slot, last) in Ledger::of(earlier).validated {
+        let before =
+            inherited(&summary, earlier, &slot).filter(|one| one.run != run.started.run && returns_to_baselines);
+        if let Some(Validated { amount, .. }) = if run.undoes(&slot) { before } else { Some(last) } {
+            left.set(Setting { slot, amount });
+        }
+    }
+    left
 }
 
 impl Ledger {

@@ -58,7 +58,7 @@ use self::lapse::ValuesError;
 pub(crate) use self::lapse::{Lapse, LapseReason};
 pub(crate) use self::ledger::Restored;
 use self::ledger::{Ledger, Rejected};
-pub(crate) use self::ledger::{is_part_deliberate, runs_with_validated_values, within_limits};
+pub(crate) use self::ledger::{is_part_deliberate, left_by_earlier_runs, runs_with_validated_values, within_limits};
 pub(crate) use self::live::{Facts, is_on_pod};
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;

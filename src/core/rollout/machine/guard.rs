@@ -232,7 +232,9 @@ impl Rollout {
             return Progress::Continue;
         };
         let write = match std::mem::replace(&mut guard.automatic, Naming::Done) {
-            Naming::NotBegun => rollback_write(&self.run, workload, &replicas(workload, observation)),
+            Naming::NotBegun => {
+                rollback_write(&self.run, &self.history.runs, workload, &replicas(workload, observation))
+            }
             Naming::Reading(write) => *write,
             Naming::Done => return Progress::Continue,
         };
@@ -275,7 +277,7 @@ impl Rollout {
             Checkpoint::Persist => {
                 Write::new(&self.values_for_template(observation), [], std::slice::from_ref(&workload.template))
             }
-            Checkpoint::Undo => rollback_write(&self.run, workload, &replicas),
+            Checkpoint::Undo => rollback_write(&self.run, &self.history.runs, workload, &replicas),
         }
     }
 

@@ -9,9 +9,9 @@ use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::hazards::Write;
 use crate::core::record::journal::adoption::AdoptionState;
-use crate::core::record::journal::{PodDisposition, Run};
+use crate::core::record::journal::{PodDisposition, Run, RunSummary};
 use crate::core::record::persist::ResourceBlock;
-use crate::core::record::standing::{lowered, raised};
+use crate::core::record::standing::{left_by_earlier_runs, lowered, raised};
 use crate::core::rollout::final_check::rollback::ChangedValues;
 
 /// Old values, and the values that they replace.
@@ -22,7 +22,12 @@ struct Restore {
 }
 
 /// Leaves out the values that the rollback keeps. Of several old amounts, the lowest stands for all.
-pub(crate) fn rollback_write(run: &Run, workload: &WorkloadView, replicas: &[&PodView]) -> Write {
+pub(crate) fn rollback_write(
+    run: &Run,
+    earlier: &[RunSummary],
+    workload: &WorkloadView,
+    replicas: &[&PodView],
+) -> Write {
     let changed = ChangedValues::of(run, workload);
     let mut write = Write::default();
 
@@ -32,7 +37,7 @@ pub(crate) fn rollback_write(run: &Run, workload: &WorkloadView, replicas: &[&Po
     }
     write.lowered_in_place = write.lowered.clone();
 
-    let old = in_template(run, &changed, workload, replicas);
+    let old = in_template(run, earlier, &changed, workload, replicas);
     write.for_template = old.settings().filter(|value| !run.started.keeps(&value.slot)).collect();
     add(&mut write, run, &Restore { old, current: workload.template.clone() });
     write.lowered_in_place = restrict_to_keys(&write.lowered, &write.lowered_in_place);
@@ -88,6 +93,7 @@ fn in_effect(pod: &PodView, old: &ContainerResources) -> ContainerResources {
 /// Empty unless the rollback itself restores the template.
 fn in_template(
     run: &Run,
+    earlier: &[RunSummary],
     changed: &ChangedValues<'_>,
     workload: &WorkloadView,
     replicas: &[&PodView],
@@ -98,7 +104,9 @@ fn in_template(
     }
 
     let adoption = match run.adoption.clone() {
-        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => adoption.without_earlier_runs(run),
+        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => {
+            adoption.without_earlier_runs(run, &left_by_earlier_runs(run, earlier))
+        }
         Some(AdoptionState::InProgress(adoption)) if adoption.manifest_deadline.is_none() => {
             if adoption.is_undo {
                 adoption.reversed()
