@@ -223,3 +223,23 @@ async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: 
     assert_eq!(shop.template_values("web"), want);
     assert_eq!(shop.pod_names("web"), pods);
 }
+
+/// Without a request, a new pod would request the whole limit of the earlier run.
+#[rstest]
+#[case::same_limit("limits.cpu=300m")]
+#[case::another_value("limits.memory=192Mi")]
+#[case::the_request("requests.cpu=50m")]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_the_request_that_the_first_limit_implied(#[case] later: &str) {
+    let shop = World::new().deployment("web", 2, "requests.memory=64Mi,limits.cpu=100m,limits.memory=128Mi");
+    let shop = shop.start().await;
+    shop.kapr(&format!("rollout deployment/web --set limits.cpu=400m {AT_ONCE}")).await.succeeds();
+    let want = &*shop.pod_values("web").remove(0);
+    shop.kapr(&format!("rollout deployment/web --set {later} {AT_ONCE}")).await.succeeds();
+    shop.kapr("adopt deployment/web --yes").await.succeeds();
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+
+    assert_eq!(shop.pod_values("web"), [want; 2]);
+    assert_eq!(shop.template_values("web"), want);
+}

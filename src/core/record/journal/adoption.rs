@@ -110,7 +110,7 @@ impl Adoption {
             };
             let mut higher = Resources::default();
             higher.set(slot.key, desired.value(slot.key).max(previous.value(slot.key)));
-            *previous = previous.with_values(&higher);
+            *previous = previous.with_values_and_old_requests(&higher);
         }
         self
     }
@@ -132,7 +132,7 @@ impl Adoption {
                 }
             }
 
-            let block = previous.with_values(&carried);
+            let block = previous.with_values_and_old_requests(&carried);
             if block.values().without_zero_limits().request_above_limit().is_none() {
                 *previous = block;
             }

@@ -43,6 +43,14 @@ impl ResourceBlock {
         out
     }
 
+    /// Like [`Self::with_values`], but spells out a request that has followed from a limit, if that limit changes.
+    #[must_use]
+    pub(crate) fn with_values_and_old_requests(&self, values: &Resources) -> Self {
+        let on_pods = self.values().with_implied_requests().overlaid(values);
+        let block = self.with_values(values);
+        block.with_values(&on_pods.changes_from(&block.values().with_implied_requests()))
+    }
+
     /// The block of a pod that is created from this one.
     #[must_use]
     pub(crate) fn with_implied_requests(&self) -> Self {
