@@ -224,6 +224,43 @@ async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: 
     assert_eq!(shop.pod_names("web"), pods);
 }
 
+/// Follows the command that a repeated `rollback` suggests, if it suggests one.
+async fn follow_second_rollback(shop: &Shop) {
+    let screen = shop.screen("rollback deployment/web --yes", 7).await;
+    if let Some((_, number)) = screen.split_once("--to-run ") {
+        let number = number.split_whitespace().next().unwrap();
+        shop.kapr(&format!("rollback deployment/web --to-run {number} --yes")).await.succeeds();
+    }
+}
+
+#[rstest]
+#[case::after_its_adoption(&["adopt deployment/web --yes"])]
+#[case::after_later_runs(&[
+    "adopt deployment/web --yes",
+    "rollout deployment/web --set requests.cpu=250m --steps 100% --pause 0s --yes",
+    "rollout deployment/web --set requests.cpu=240m --steps 100% --pause 0s --yes",
+    "rollback deployment/web --yes",
+])]
+#[case::after_later_runs_without_its_adoption(&[
+    "rollout deployment/web --set requests.cpu=250m --steps 100% --pause 0s --yes",
+    "rollout deployment/web --set requests.cpu=240m --steps 100% --pause 0s --yes",
+    "rollback deployment/web --yes",
+])]
+#[tokio::test(start_paused = true)]
+async fn a_second_rollback_does_not_lead_back_to_undone_values(#[case] later: &[&str]) {
+    let shop = World::new().deployment("web", 2, BEFORE_RUN).start().await;
+    for amount in ["200m", "100m"] {
+        shop.kapr(&format!("rollout deployment/web --set requests.cpu={amount} {AT_ONCE}")).await.succeeds();
+    }
+    for line in ["adopt deployment/web --yes", "rollback deployment/web --to-run 0 --yes"].iter().chain(later) {
+        shop.kapr(line).await.succeeds();
+    }
+
+    follow_second_rollback(&shop).await;
+
+    assert_eq!(shop.pod_values("web"), [BEFORE_RUN; 2]);
+}
+
 /// Without a request, a new pod would request the whole limit of the earlier run.
 #[rstest]
 #[case::same_limit("limits.cpu=300m")]

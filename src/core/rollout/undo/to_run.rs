@@ -63,8 +63,14 @@ impl ReturnToRun<'_> {
         let is_repeated = matches!(error, ControlError::RolledBack { .. } | ControlError::Undone);
         let Some(&run) = self.standing.validated.keys().max().filter(|_| is_repeated) else { return error };
 
-        let earlier = self.record.all_runs().into_iter().filter(|one| one.started.run < run && one.leaves_values());
-        let to_run = earlier.map(|one| one.started.run).max().unwrap_or(0);
+        let mut runs = self.record.all_runs();
+        // Any other run has only taken values into the template, such as those that an undo has restored.
+        if !runs.iter().any(|one| one.started.run == run && one.started.task.is_rollout()) {
+            return error;
+        }
+
+        runs.retain(|one| one.started.run < run && (one.leaves_values() || one.started.task.before().is_some()));
+        let to_run = runs.iter().map(|one| one.started.run).max().unwrap_or(0);
         let would_work = ReturnToRun { number: to_run, ..*self }.select().is_ok();
         if would_work { ControlError::EarlierRunStands { run, to_run } } else { error }
     }
