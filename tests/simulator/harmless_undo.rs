@@ -134,6 +134,21 @@ async fn a_denial_spares_the_unchanged_values_of_its_file() {
     assert_eq!(shop.pod_values("web"), after_first);
 }
 
+/// The template's request, which no run has adopted, is above the limit that the pods have.
+#[tokio::test(start_paused = true)]
+async fn a_return_to_a_failed_run_leaves_the_template_as_it_was_then() {
+    let start = Values { cpu_request: 950, cpu_limit: 1950, memory_limit: 950 };
+    let shop = World::new().deployment("web", 2, &start.assignments().join(",")).start().await;
+    let first = Values { cpu_request: 200, cpu_limit: 400, ..start };
+    roll_out(&shop, start, first, Ending::Unadopted, true).await;
+    let after_first = shop.pod_values("web");
+    roll_out(&shop, first, Values { cpu_limit: 300, ..first }, Ending::Failed, true).await;
+    roll_out(&shop, first, Values { cpu_limit: 800, ..first }, Ending::Unadopted, true).await;
+
+    shop.kapr("rollback deployment/web --to-run 2 --yes").await.succeeds();
+    assert_eq!(shop.pod_values("web"), after_first);
+}
+
 const BEFORE_RUN: &str = "requests.cpu=300m,requests.memory=128Mi";
 
 /// A run has lowered one value and raised another. Since then, its first pod has become unready.

@@ -84,7 +84,12 @@ impl RunSummary {
 
     /// Whether the template had this amount before it, and still had it afterwards.
     pub(crate) fn has_left_in_template(&self, slot: &Slot, amount: u64) -> bool {
-        self.outcome == RunOutcome::ValidatedWithoutPersistence && self.started.template.given(slot) == Some(amount)
+        // A template that had the target of a failed run needs its undo.
+        let has_tried_other_amount = self.started.task.is_rollout()
+            && self.outcome != RunOutcome::Persisted
+            && self.started.target.amount(slot) != Some(amount);
+        let leaves_template = self.outcome == RunOutcome::ValidatedWithoutPersistence || has_tried_other_amount;
+        leaves_template && self.started.template.given(slot) == Some(amount)
     }
 
     /// What its pods had before it. The template stands in if it has selected none.
