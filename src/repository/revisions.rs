@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
 
@@ -20,6 +20,10 @@ use crate::program;
 const MAX_CHANGES: usize = 10;
 /// The most commits whose changed files are listed.
 const MAX_COMMITS: usize = 200;
+
+/// The options of `git log` that select a kind of change.
+const MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=M"];
+const ADDED: [&str; 2] = ["--find-renames", "--diff-filter=A"];
 
 /// The branches that may be deployed, seen from one checkout. Its methods block.
 #[derive(Debug, Default)]
@@ -39,6 +43,8 @@ pub(crate) struct DeployedBranch {
     /// The YAML files that differ from the checkout, as the tip has them.
     pub contents: Edits,
     changes: Memo<Vec<String>, Arc<[Change]>>,
+    /// The commits that have added files, and not merely renamed them.
+    additions: OnceLock<Vec<Change>>,
     /// By `COMMIT:FILE`.
     texts: Memo<String, Arc<str>>,
     checkout_changed_at: Memo<Vec<String>, Option<Timestamp>>,
@@ -130,6 +136,14 @@ impl DeployedBranch {
         recent.chain(self.contents.keys()).cloned().collect()
     }
 
+    /// Whether the branch has got this file since then.
+    pub(crate) fn is_added_after(&self, file: &str, since: Timestamp) -> bool {
+        let additions = self.additions.get_or_init(|| self.log(self.tip.as_deref(), ADDED, &[], MAX_COMMITS));
+        // In a shallow clone, the oldest commit seems to add every file.
+        let mut adding = additions.iter().rev().skip(1).filter(|change| change.files.iter().any(|one| one == file));
+        adding.next().is_some_and(|first| first.at > since)
+    }
+
     /// Most files have not changed lately, which one list of all changes shows.
     fn changes_of(&self, files: &[String], since: Timestamp) -> Arc<[Change]> {
         let all = self.changes(&[], MAX_COMMITS);
@@ -144,11 +158,11 @@ impl DeployedBranch {
 
     /// The commits that have modified any of the files, or any file at all, newest first.
     fn changes(&self, files: &[String], limit: usize) -> Arc<[Change]> {
-        self.changes.get_or_compute(files.to_vec(), || self.log(self.tip.as_deref(), files, limit).into())
+        self.changes.get_or_compute(files.to_vec(), || self.log(self.tip.as_deref(), MODIFIED, files, limit).into())
     }
 
     fn checkout_changed_at(&self, files: &[String]) -> Option<Timestamp> {
-        let newest = || self.log(self.checkout.as_deref(), files, 1).pop().map(|change| change.at);
+        let newest = || self.log(self.checkout.as_deref(), MODIFIED, files, 1).pop().map(|change| change.at);
         self.checkout_changed_at.get_or_compute(files.to_vec(), newest)
     }
 
@@ -159,13 +173,14 @@ impl DeployedBranch {
     }
 
     /// A merge stands for the commits that it brings in, because those were not deployed before it.
-    fn log(&self, tip: Option<&str>, files: &[String], limit: usize) -> Vec<Change> {
+    fn log(&self, tip: Option<&str>, kind: [&str; 2], files: &[String], limit: usize) -> Vec<Change> {
         let Some(tip) = tip else { return Vec::new() };
         let limit = format!("--max-count={limit}");
         let paths = files.iter().map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
 
         let mut arguments = vec!["log", "-z", "--format=/%H %ct", "--no-show-signature", "--first-parent", "-m"];
-        arguments.extend(["--name-only", "--no-renames", "--no-follow", "--diff-filter=M", &limit, tip, "--"]);
+        arguments.extend(kind);
+        arguments.extend(["--name-only", "--no-follow", &limit, tip, "--"]);
         arguments.extend(paths.iter().map(String::as_str));
 
         let log = git(&self.root, &arguments).unwrap_or_default();

@@ -4,14 +4,14 @@ use rstest::rstest;
 
 use super::*;
 
-const INSTALLED: &str = "site: www\nreplicas: 2\nresources:\n  requests:\n    cpu: 100m\n";
-const LONG_BEFORE: &str = "2026-01-01T12:00:00Z";
+pub(super) const INSTALLED: &str = "site: www\nreplicas: 2\nresources:\n  requests:\n    cpu: 100m\n";
+pub(super) const LONG_BEFORE: &str = "2026-01-01T12:00:00Z";
 pub(super) const BEFORE: &str = "2026-03-01T11:00:00Z";
 const DEPLOYED_AT: &str = "2026-03-01T12:00:00Z";
 pub(super) const AFTER: &str = "2026-03-01T13:00:00Z";
 
 /// A release that was installed from `eu.yaml`.
-fn release(us: &str) -> WorkTree {
+pub(super) fn release(us: &str) -> WorkTree {
     let mut tree = WorkTree::new(&[("eu.yaml", INSTALLED), ("us.yaml", us)]).without_tools();
     tree.live.workload = json_documents(WEB).remove(0);
     tree.live.workload["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "web"}});
@@ -36,7 +36,7 @@ pub(super) fn commit(tree: &mut WorkTree, date: &str, file: &str, text: &str) {
 }
 
 /// `None` if several sources fit.
-fn source(tree: &WorkTree) -> Option<String> {
+pub(super) fn source(tree: &WorkTree) -> Option<String> {
     match tree.identify() {
         Ok(selected) => Some(selected.pipeline.label()),
         Err(PlacementError::Ambiguous { .. }) => None,
@@ -71,14 +71,14 @@ fn the_only_file_that_has_had_the_values_is_the_source() {
 }
 
 /// The installed values after `helm upgrade --set` has changed one. Helm keeps the revision from before.
-fn with_hotfix(mut tree: WorkTree, old: &str, new: &str) -> WorkTree {
+pub(super) fn with_hotfix(mut tree: WorkTree, old: &str, new: &str) -> WorkTree {
     let release = tree.live.release.as_mut().unwrap();
     release["earlier"] = json!([release["config"]]);
     release["config"] = json_documents(&INSTALLED.replace(old, new)).remove(0);
     tree
 }
 
-fn suggested_files(tree: &WorkTree) -> Vec<String> {
+pub(super) fn suggested_files(tree: &WorkTree) -> Vec<String> {
     match tree.advice().question {
         Some(Question::Release { values_files, .. }) => values_files,
         other => panic!("{other:?}"),
@@ -97,13 +97,10 @@ fn a_hotfix_and_an_undeployed_change_do_not_select_another_environment(#[case] h
 }
 
 #[test]
-fn a_hotfix_and_an_undeployed_change_leave_the_only_file_with_the_installed_facts() {
+fn a_former_version_that_contradicts_the_release_is_no_rival() {
     let mut tree = with_hotfix(release("site: us\n"), "replicas: 2", "replicas: 5");
     commit(&mut tree, AFTER, "us.yaml", "site: us\ncache: true\n");
     assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
-
-    commit(&mut tree, AFTER, "eu.yaml", &format!("{INSTALLED}cache: true\n"));
-    assert_eq!(suggested_files(&tree), ["eu.yaml"]);
 }
 
 #[test]
@@ -164,6 +161,56 @@ fn an_undeployed_change_does_not_hide_a_layer(#[case] file: &str, #[case] date: 
         assert!(matches!(tree.place(), Err(PlacementError::Unconfirmed { .. })));
         assert_eq!(suggested_files(&tree), [""; 0]);
     }
+}
+
+/// The deploy has set the tag, so no file is identical to the installed values.
+fn tagged_release(us: &str) -> WorkTree {
+    let mut tree = release(us);
+    tree.live.release.as_mut().unwrap()["config"]["image"] = json!({"tag": "v7"});
+    tree
+}
+
+#[rstest]
+#[case::with_other_replicas("replicas: 9", Some("eu.yaml"))]
+#[case::with_the_same_replicas("replicas: 2", None)]
+fn a_file_that_agreed_at_the_deploy(#[case] replicas: &str, #[case] want: Option<&str>) {
+    let other = INSTALLED.replace("replicas: 2", replicas);
+    let mut tree = tagged_release(&other);
+    commit(&mut tree, AFTER, "us.yaml", &other.replace("www", "us"));
+    assert_eq!(source(&tree).as_deref(), want);
+}
+
+#[test]
+fn a_copy_from_after_the_deploy_is_no_rival() {
+    let mut tree = tagged_release("site: us\n");
+    commit(&mut tree, AFTER, "qa.yaml", INSTALLED);
+    commit(&mut tree, AFTER, "qa.yaml", &INSTALLED.replace("www", "qa"));
+    assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
+}
+
+#[test]
+fn the_file_of_another_application_is_no_former_layer() {
+    let mut tree = tagged_release("site: us\n");
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", "site: eu\n");
+    commit(&mut tree, LONG_BEFORE, "web/values.yaml", INSTALLED);
+    commit(&mut tree, LONG_BEFORE, "worker/values.yaml", "image: {tag: v7}\n");
+
+    commit(&mut tree, AFTER, "worker/values.yaml", "image: {tag: v8}\n");
+
+    assert_eq!(source(&tree).as_deref(), Some("web/values.yaml"));
+}
+
+#[test]
+fn a_changed_common_file_is_neither_suggested_alone_nor_left_out() {
+    let mut tree = tagged_release("site: us\n");
+    tree.live.release.as_mut().unwrap()["config"]["team"] = json!("a");
+    commit(&mut tree, LONG_BEFORE, "common.yaml", "team: a\n");
+
+    commit(&mut tree, AFTER, "common.yaml", "team: a\ncache: true\n");
+    assert_eq!(suggested_files(&tree), [""; 0]);
+
+    commit(&mut tree, AFTER, "eu.yaml", &format!("{INSTALLED}debug: true\n"));
+    assert_eq!(suggested_files(&tree), [""; 0]);
 }
 
 /// The key comes from a file that only the deploy host has.

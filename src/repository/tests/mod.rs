@@ -32,6 +32,7 @@ mod render_cache;
 mod saved_overlays;
 mod setups;
 mod shared_paths;
+mod sizes;
 mod sparse_values;
 mod values_from;
 mod without_tools;

@@ -1,18 +1,21 @@
 //! The checks of a source that no owner points to against the cluster.
 
+use std::collections::BTreeSet;
+
 use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{
     InstalledValues, drop_files_of_other_releases, former_versions, installed_values, is_or_was_identical,
 };
+use super::sizes::file_with_installed_sizes;
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Snapshot, is_kustomization};
+use crate::repository::files::{Snapshot, folder, is_kustomization};
 use crate::repository::identify::{Sought, Source};
 use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::{Naming, json};
@@ -34,7 +37,7 @@ pub(super) fn confirm(
 
     let mut doubts = Vec::from_iter(values_mismatch(subject, snapshot, naming, &selected.resolved.leaf));
     if naming.named_file().is_none() {
-        if let Some(rival) = former_rival(subject, snapshot, &selected.resolved.leaf) {
+        if let Some(rival) = rival_file(subject, snapshot, &selected.resolved.leaf) {
             let origins = vec![selected.pipeline.label(), rival];
             return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
         }
@@ -77,20 +80,23 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     (!installed.agrees(&values) || is_weak_guess).then(|| Doubt::ValuesDiffer { files: file.clone() })
 }
 
-/// A file that supplied an installed value on top of a common `file`, and that has changed since the deploy.
+/// A file near a common `file` that supplied an installed value on top of it, and that has changed since the deploy.
 fn former_layer<'a>(subject: Subject<'a>, installed: InstalledValues<'_>, file: &str) -> Option<&'a str> {
     if !looks_shared(file) {
         return None;
     }
 
+    let near = subject.catalog.files.under(folder(file)).collect::<BTreeSet<_>>();
+    let mut versions = former_versions(subject, installed);
+    versions.retain(|version| near.contains(version.file) && !looks_shared(version.file));
+
     let differing = installed.differing_paths(&installed.values_of(file));
-    let mut others = former_versions(subject, installed).into_iter().filter(|version| version.file != file);
-    Some(others.find(|version| installed.is_supplier(&version.values, &differing))?.file)
+    Some(versions.iter().find(|version| installed.is_supplier(&version.values, &differing))?.file)
 }
 
-/// Another values file that had the installed values when they were deployed. The facts speak against it only because
-/// of a change that may still wait for its deploy.
-fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<String> {
+/// Another values file, against which the facts may speak only because git and the release are out of step. It had the
+/// installed values when they were deployed, or it alone has their sizes.
+fn rival_file(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<String> {
     let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
     let chosen = files.last()?;
     let installed = installed_values(subject, snapshot)?;
@@ -99,7 +105,11 @@ fn former_rival(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> O
     let mut rivals = identical.map(|version| version.file).collect::<Vec<_>>();
     rivals.push(chosen);
     drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
-    rivals.into_iter().find(|file| file != chosen).map(str::to_owned)
+
+    let former = rivals.into_iter().find(|file| file != chosen);
+    // A file that is consistent with the release is reported as a layer.
+    let is_layered = installed.other_layer(&installed.merged(files)).is_some();
+    former.or_else(|| file_with_installed_sizes(subject, installed, files).filter(|_| !is_layered)).map(str::to_owned)
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

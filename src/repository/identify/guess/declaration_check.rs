@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::deployed::lasting_mismatch;
 use super::facts::{Mismatch, facts};
 use super::release::installed_values;
+use super::sizes::size_fit;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::Naming;
 use crate::repository::discovery::subject::Subject;
@@ -102,8 +103,11 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
         return Finding::Neutral;
     }
 
+    let own = with_sizes(subject, snapshot, helm, own);
     for Rival { files, description } in rivals(subject, snapshot, helm, &own, is_whole) {
-        let Some(other) = mismatch_of(subject, snapshot, &HelmBuild { files, ..helm.clone() }) else { continue };
+        let rival = HelmBuild { files, ..helm.clone() };
+        let Some(other) = mismatch_of(subject, snapshot, &rival) else { continue };
+        let other = with_sizes(subject, snapshot, &rival, other);
         let adds_nothing_wrong = other.source.keys().all(|field| own.source.contains_key(field));
         let concerns_file = is_whole || of_last_file.iter().any(|field| !other.live.contains_key(field));
         if other.refutes(&own) && (adds_nothing_wrong || other.corrects(&own)) && concerns_file {
@@ -116,6 +120,10 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
         return Finding::Neutral;
     }
     Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
+}
+
+fn with_sizes(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild, mismatch: Mismatch) -> Mismatch {
+    Mismatch { sizes: size_fit(subject, snapshot, &helm.files, |then| user_values(then, helm)), ..mismatch }
 }
 
 /// Names only fields, because their values may be secret.

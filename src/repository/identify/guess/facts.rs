@@ -31,6 +31,18 @@ pub(crate) struct Mismatch {
     pub live: BTreeMap<String, String>,
     /// The source's values that the cluster does not have.
     pub source: BTreeMap<String, String>,
+    pub sizes: SizeFit,
+}
+
+/// How a source compares with the replicas and resources of the installed release. See `sizes.rs`.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(crate) enum SizeFit {
+    /// It has them, or recently had them. Every revision of the release contradicts it in these fields.
+    Installed { contradicted: BTreeSet<String> },
+    /// No recent version of it has had those of any revision.
+    Never,
+    #[default]
+    Unknown,
 }
 
 impl Mismatch {
@@ -49,17 +61,17 @@ impl Mismatch {
             source.remove(field);
             live.remove(field);
         }
-        Self { live, source }
+        Self { live, source, sizes: SizeFit::Unknown }
     }
 
     /// Allows for the defaults that the API server adds, and for the zero values that it drops.
     pub(crate) fn of_workload(rendered: &Value, workload: &Value) -> Self {
-        let Self { mut live, mut source } = Self::between(rendered, workload);
+        let Self { mut live, mut source, sizes } = Self::between(rendered, workload);
         live.retain(|field, _| source.contains_key(field) || NEVER_DEFAULTED.iter().any(|part| field.contains(part)));
         // The tools that deploy it add these.
         live.retain(|field, _| source.contains_key(field) || !field.starts_with("metadata.") || !field.contains('/'));
         source.retain(|field, value| live.contains_key(field) || !["false", "0", ""].contains(&value.as_str()));
-        Self { live, source }
+        Self { live, source, sizes }
     }
 
     /// Adds the mismatch of another object.
@@ -92,12 +104,18 @@ impl Mismatch {
         let only_own = &self.fields() - &other.fields();
         let only_others = &other.fields() - &self.fields();
         let is_outweighed = !other.corrects(self) || 2 * other.corrections(self) < self.corrections(other);
-        is_outweighed && 2 * only_own.len() < only_others.len()
+        is_outweighed && 2 * only_own.len() < only_others.len() && !self.lacks_sizes_of(other)
     }
 
     /// Whether `other`, which the user has declared, fits the cluster worse. That takes less than to choose a source.
     pub(crate) fn refutes(&self, other: &Self) -> bool {
-        self.rules_out(other) || self.corrects(other) && !other.corrects(self)
+        self.rules_out(other) || self.corrects(other) && !other.corrects(self) && !self.lacks_sizes_of(other)
+    }
+
+    /// Whether only `other` has the installed sizes, and nothing contradicts it that does not contradict this source too.
+    pub(super) fn lacks_sizes_of(&self, other: &Self) -> bool {
+        let SizeFit::Installed { contradicted } = &other.sizes else { return false };
+        self.sizes == SizeFit::Never && contradicted.iter().all(|field| self.source.contains_key(field))
     }
 
     /// Whether this source has the live value of a field for which `other` has another.
@@ -182,6 +200,10 @@ pub(crate) fn rule_out<T>(candidates: &mut Vec<T>, mismatch: impl Fn(&T) -> Mism
 
 pub(crate) fn is_volatile(path: &[Segment]) -> bool {
     is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
+}
+
+pub(crate) fn is_size(path: &[Segment]) -> bool {
+    is_resource(path) || mentions(path, &["replica"])
 }
 
 /// Whether a field is named after a resource. An edit that replaces a preset spells out its ephemeral storage.

@@ -6,6 +6,7 @@ use super::candidates::select_among;
 use super::declaration_check::{Finding, contradiction, mismatch_of};
 use super::deployed::lasting_mismatch;
 use super::release::{installed_values, prefer_identical};
+use super::sizes::size_fit;
 use crate::repository::Naming;
 use crate::repository::discovery::helmfile::Release;
 use crate::repository::discovery::subject::Subject;
@@ -190,7 +191,7 @@ pub(crate) fn helmfile_candidates<'a>(
     // A value from outside git may replace a placeholder that all environments have.
     let used = all.iter().filter(|one| !one.release.may_be_unused).map(|one| one.mismatch.clone()).collect::<Vec<_>>();
     for candidate in all.iter_mut().filter(|one| one.release.has_outside_values() && used.len() > 1) {
-        let Mismatch { live, source } = &candidate.mismatch;
+        let Mismatch { live, source, .. } = &candidate.mismatch;
         candidate.is_consistent |= source.iter().all(|(field, value)| {
             live.contains_key(field) && used.iter().all(|other| other.source.get(field) == Some(value))
         });
@@ -211,7 +212,8 @@ fn compare<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming, re
     let mismatch = lasting_mismatch(subject, snapshot, &files, |then| {
         Some(Mismatch::between(&release.values(then).merged, installed.config))
     });
-    let mismatch = mismatch.unwrap_or_default();
+    let sizes = size_fit(subject, snapshot, &files, |then| release.values(then).merged);
+    let mismatch = Mismatch { sizes, ..mismatch.unwrap_or_default() };
 
     let is_declared = naming.declared_environment() == Some(&release.environment.name);
     let may_lack_values =

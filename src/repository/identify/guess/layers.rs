@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
-use super::release::{FileVersion, InstalledValues, former_versions, installed_values, prefer_identical};
+use super::release::{InstalledValues, former_versions, installed_values, prefer_identical};
+use super::sizes::file_with_installed_sizes;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, ancestors, folder};
 use crate::repository::identify::Sought;
-use crate::repository::json::{self, merge_maps};
+use crate::repository::json::{self, JsonPath, merge_maps};
 
 /// The one file that gives the installed values on top of the common files, with those.
 pub(crate) fn only_layers(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<Vec<String>> {
@@ -21,36 +22,43 @@ pub(crate) fn only_layers(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<
     let installed = installed_values(subject, snapshot)?;
     let stable = installed.stable_paths();
 
-    let own_files = installed.suppliers(&stable).into_iter().filter(|file| !looks_shared(file));
-    let current = own_files.map(|file| FileVersion { file, values: installed.values_of(file) });
-    let former = former_versions(subject, installed).into_iter();
-    let versions = current.chain(former.filter(|version| installed.is_supplier(&version.values, &stable)));
+    let mut own_files = installed.suppliers(&stable);
+    own_files.retain(|file| !looks_shared(file));
+    own_files.retain(|file| has_installed_facts(subject, installed, file, installed.values_of(file)));
 
-    let fitting = versions.filter(|version| has_installed_facts(subject, installed, version));
-    let files = fitting.map(|version| version.file).collect::<BTreeSet<_>>();
+    // A former version only prevents a suggestion.
+    let mut former = former_versions(subject, installed);
+    former.retain(|version| installed.is_supplier(&version.values, &stable));
+    let rivals = former.iter().filter(|one| has_installed_facts(subject, installed, one.file, one.values.clone()));
+
+    let files = rivals.map(|version| version.file).chain(own_files.iter().copied()).collect::<BTreeSet<_>>();
     let mut all = files.into_iter().map(|file| with_common_files(subject, file, installed)).collect::<Vec<_>>();
     prefer_identical(sought, snapshot, &mut all, Clone::clone, |layers, snapshot| {
-        merged(InstalledValues { snapshot, ..installed }, layers)
+        InstalledValues { snapshot, ..installed }.merged(layers)
     });
 
     let layers = all.pop().filter(|_| all.is_empty())?;
-    installed.other_layer(&merged(installed, &layers)).is_none().then_some(layers)
+    let values = installed.merged(&layers);
+    let missing = missing_facts(installed, &values);
+    let lacks_layer = installed.other_layer(&values).is_some()
+        || former.iter().any(|version| installed.is_supplier(&version.values, &missing));
+    let fits_now = own_files.contains(&layers.last()?.as_str());
+    let has_rival = file_with_installed_sizes(subject, installed, &layers).is_some();
+    (fits_now && !lacks_layer && !has_rival).then_some(layers)
 }
 
-/// Whether, on top of the common files, no fact contradicts this version, and no other file has a fact that it lacks.
-fn has_installed_facts(subject: Subject<'_>, installed: InstalledValues<'_>, version: &FileVersion<'_>) -> bool {
-    let mut values = merged(installed, &common_files(subject, version.file, installed));
-    merge_maps(&mut values, std::slice::from_ref(&version.values));
+/// Whether, on top of the common files, no fact contradicts the `own` values of a file, and no other file has a fact that
+/// they lack.
+fn has_installed_facts(subject: Subject<'_>, installed: InstalledValues<'_>, file: &str, own: Value) -> bool {
+    let mut values = installed.merged(&common_files(subject, file, installed));
+    merge_maps(&mut values, &[own]);
 
-    let mut missing = installed.differing_paths(&values);
-    missing.retain(|path| !is_volatile(path));
-    Mismatch::between(&values, installed.config).source.is_empty() && installed.suppliers(&missing).is_empty()
+    let is_contradicted = !Mismatch::between(&values, installed.config).source.is_empty();
+    !is_contradicted && installed.suppliers(&missing_facts(installed, &values)).is_empty()
 }
 
-fn merged(installed: InstalledValues<'_>, layers: &[String]) -> Value {
-    let mut values = json!({});
-    merge_maps(&mut values, &layers.iter().map(|file| installed.values_of(file)).collect::<Vec<_>>());
-    values
+fn missing_facts(installed: InstalledValues<'_>, values: &Value) -> Vec<JsonPath> {
+    installed.differing_paths(values).into_iter().filter(|path| !is_volatile(path)).collect()
 }
 
 fn with_common_files(subject: Subject<'_>, file: &str, installed: InstalledValues<'_>) -> Vec<String> {

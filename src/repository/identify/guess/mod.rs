@@ -12,4 +12,5 @@ pub(super) mod helmfile;
 pub(super) mod layers;
 pub(super) mod release;
 pub(super) mod search;
+mod sizes;
 pub(super) mod unowned;

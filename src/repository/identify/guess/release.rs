@@ -14,7 +14,8 @@
 //! - `apps/dex/values.yaml` is no rival to `apps/kong/values.yaml` if both `dex` and `kong` are installed. kapr lists
 //!   the names of the releases in all namespaces, or else in the command's.
 //! - A file that is identical but for the goal wins, unless another one fits an earlier revision of the release.
-//! - A file also counts as it was in a recent commit, because its change may still wait for a deploy.
+//! - A file also counts as it was in a recent commit, because its change may still wait for a deploy. Beside a file
+//!   that has the installed sizes (see `sizes.rs`), that version needs the sizes of some revision.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::facts::{contradictions, is_resource, is_volatile};
+use super::sizes::{has_sizes, has_sizes_of_a_revision};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, is_well_formed, json_documents};
@@ -53,6 +55,11 @@ impl<'a> InstalledValues<'a> {
     /// Whether the release was installed with only the chart's defaults.
     pub(crate) fn is_empty(&self) -> bool {
         leaves(self.config).is_empty()
+    }
+
+    /// The values of its last revisions, with the installed ones.
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = &'a Value> + use<'a> {
+        self.earlier.iter().chain([self.config])
     }
 
     /// The paths of the values that can identify an environment.
@@ -105,6 +112,13 @@ impl<'a> InstalledValues<'a> {
         values
     }
 
+    /// Several values files, merged in Helm's order.
+    pub(crate) fn merged(&self, layers: &[String]) -> Value {
+        let mut values = json!({});
+        merge_maps(&mut values, &layers.iter().map(|file| self.values_of(file)).collect::<Vec<_>>());
+        values
+    }
+
     /// For a release without values. Any empty file equals those, so it must be named after the release. It may have got
     /// resources since.
     pub(crate) fn empty_files(&self, release: &str) -> Vec<&'a str> {
@@ -128,8 +142,10 @@ impl<'a> InstalledValues<'a> {
         let fits = |values: &Value| overlaps(values) && self.agrees(values);
 
         let mut files = self.find_files(paths, fits);
+        let has_sized_file = files.iter().any(|file| has_sizes(&self.values_of(file), self.config));
         for version in former.iter().filter(|version| fits(&version.values)) {
-            if !files.contains(&version.file) {
+            let is_rival = !has_sized_file || has_sizes_of_a_revision(*self, &version.values);
+            if is_rival && !files.contains(&version.file) {
                 files.push(version.file);
             }
         }
@@ -178,6 +194,11 @@ impl<'a> InstalledValues<'a> {
         self.count_supplied(values, paths) > 0
             && contradictions(values, self.config) == 0
             && !self.has_other_image(values)
+    }
+
+    /// The files that have its values at some of the paths, and no other image. A fact may contradict them.
+    pub(super) fn files_with_values_at(&self, paths: &[JsonPath]) -> Vec<&'a str> {
+        self.find_files(paths, |values| self.count_supplied(values, paths) > 0 && !self.has_other_image(values))
     }
 
     fn count_supplied(&self, values: &Value, paths: &[JsonPath]) -> usize {
@@ -242,6 +263,10 @@ pub(crate) fn former_versions<'a>(subject: Subject<'a>, installed: InstalledValu
             versions.push(FileVersion { file, values: then.values_of(file) });
         }
     }
+
+    // A file from after the deploy is its source only if it has recorded a deploy by hand.
+    let deployed_at = subject.live.deployed_at();
+    versions.retain(|one| !history.branch.is_added_after(one.file, deployed_at) || installed.is_identical(&one.values));
     versions
 }
 
@@ -272,8 +297,7 @@ pub(crate) fn prefer_identical<'a, T>(
     };
 
     if candidates.iter().any(|one| has(one, installed.config) || had(one, installed.config)) {
-        let configs = installed.earlier.iter().chain([installed.config]).collect::<Vec<_>>();
-        candidates.retain(|one| configs.iter().any(|config| has(one, config) || had(one, config)));
+        candidates.retain(|one| installed.revisions().any(|config| has(one, config) || had(one, config)));
     }
 }
 

@@ -1,0 +1,88 @@
+//! What the replicas and resources of an installed release say about a source. Together they are its **sizes**.
+//!
+//! They are volatile, so they never choose a source. But git may not show why the real source has a setting that the
+//! release lacks, as after `helm rollback` or in a shallow clone. That setting would then choose another environment. So
+//! a source that never had the installed sizes does not rule out one that has them.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::facts::{Mismatch, SizeFit, facts, is_size};
+use super::release::{InstalledValues, drop_files_of_other_releases, installed_values};
+use crate::repository::discovery::history::DeployHistory;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
+use crate::repository::json::{self, differences, leaves};
+
+/// Whether `values` have the replicas and resources of `config`.
+pub(super) fn has_sizes(values: &Value, config: &Value) -> bool {
+    let mut sizes = differences(values, config).into_iter().filter(|path| is_size(path));
+    sizes.all(|path| json::is_same(json::get(values, &path), json::get(config, &path)))
+}
+
+pub(super) fn has_sizes_of_a_revision(installed: InstalledValues<'_>, values: &Value) -> bool {
+    installed.revisions().any(|config| has_sizes(values, config))
+}
+
+/// `values_in` is also asked for the recent revisions of the source's `files`.
+pub(super) fn size_fit(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    files: &[String],
+    values_in: impl Fn(Snapshot<'_>) -> Value,
+) -> SizeFit {
+    let Some(installed) = installed_values(subject, snapshot) else { return SizeFit::Unknown };
+    let revisions = DeployHistory::of(subject).deployable(files);
+    let former = revisions.iter().map(|edits| Snapshot { edits, ..snapshot });
+
+    let mut fit = SizeFit::Never;
+    for values in std::iter::once(snapshot).chain(former).map(values_in) {
+        let has_any_size = leaves(&values).keys().any(|path| is_size(path));
+        if has_any_size && has_sizes(&values, installed.config) {
+            return SizeFit::Installed { contradicted: always_contradicted(installed, &values) };
+        }
+        if has_sizes_of_a_revision(installed, &values) {
+            fit = SizeFit::Unknown;
+        }
+    }
+    fit
+}
+
+/// The fields of `values` that every revision of the release contradicts.
+fn always_contradicted(installed: InstalledValues<'_>, values: &Value) -> BTreeSet<String> {
+    let each = installed.revisions().map(|config| Mismatch::between(values, config).contradicted().cloned().collect());
+    each.reduce(|all: BTreeSet<_>, one| &all & &one).unwrap_or_default()
+}
+
+/// For the `layers` of a plain Helm release that never had its sizes: another last file, with which they have them.
+pub(super) fn file_with_installed_sizes<'a>(
+    subject: Subject<'a>,
+    installed: InstalledValues<'a>,
+    layers: &'a [String],
+) -> Option<&'a str> {
+    let (last, below) = layers.split_last()?;
+    let own = Some(compare(subject, installed, layers)).filter(|own| own.sizes == SizeFit::Never)?;
+
+    let sizes = leaves(installed.config).into_keys().filter(|path| is_size(path)).collect::<Vec<_>>();
+    let mut files = installed.files_with_values_at(&sizes);
+    files.push(last);
+    drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
+    files.retain(|file| layers.iter().all(|layer| layer != file));
+
+    // A file that lacks most of what `layers` supply belongs to another application.
+    let supplied = facts(installed.config).len().saturating_sub(own.live.len());
+    files.into_iter().find(|file| {
+        let other = compare(subject, installed, &[below, &[(*file).to_owned()]].concat());
+        let lacking =
+            other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
+        own.lacks_sizes_of(&other) && 2 * lacking.count() <= supplied
+    })
+}
+
+fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
+    let sizes = size_fit(subject, installed.snapshot, layers, |snapshot| {
+        InstalledValues { snapshot, ..installed }.merged(layers)
+    });
+    Mismatch { sizes, ..Mismatch::between(&installed.merged(layers), installed.config) }
+}
