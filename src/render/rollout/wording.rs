@@ -159,6 +159,9 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
             values_in_result(result, &result.target)
         );
     }
+    if pods == 0 && result.pods.iter().any(|pod| pod.state != PodState::Gone) {
+        return "every step passed, but no resized pod has the values now".to_owned();
+    }
     if pods == 0 {
         return "every step passed, but the resized pods no longer exist".to_owned();
     }

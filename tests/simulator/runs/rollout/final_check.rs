@@ -12,6 +12,7 @@ use super::{
     ABORT, NEW_CPU, OLD_CPU, ROLLBACK, assert_rolled_back, fail, interrupted_run, resize, resizes_pod, rollout_to,
     rollout_with, run_until_pause, web, writes_record,
 };
+use crate::world::World;
 
 fn lists_pods(request: &LoggedRequest) -> bool {
     request.path.ends_with("/pods") && !request.is_watch()
@@ -100,4 +101,18 @@ async fn a_timeout_ends_a_run_during_an_outage(#[values(true, false)] loses_patc
 
     assert_eq!(output.result()["outcome"], "TimedOut");
     assert!(started.elapsed() <= Duration::from_secs(30 + 20), "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_another_client_has_resized_still_exist() {
+    let shop = World::new().deployment("web", 2, "requests.cpu=300m").start().await;
+    shop.kapr("rollout deployment/web --requests cpu=200m --steps 100% --pause 0s --persist=adopt --yes")
+        .await
+        .succeeds();
+    for pod in shop.pod_names("web") {
+        resize(&shop, &pod, "400m").await;
+    }
+    shop.settle().await;
+
+    insta::assert_snapshot!(shop.screen("status deployment/web", 0).await);
 }
