@@ -64,6 +64,10 @@ pub(crate) enum Doubt {
     FoundOnlyByName {
         file: String,
     },
+    /// The source never had the installed replicas and resources, and `other` has them.
+    SizesOfOtherSource {
+        other: String,
+    },
     PodLabelsDiffer {
         origin: String,
     },
@@ -122,6 +126,7 @@ impl Doubt {
             | Self::OtherRepository { .. }
             | Self::InstalledValuesUnreadable
             | Self::FoundOnlyByName { .. }
+            | Self::SizesOfOtherSource { .. }
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
@@ -195,6 +200,9 @@ impl fmt::Display for Doubt {
                 write!(f, "the installed release also has values from {other}, so {file} may be shared")
             }
             Self::FoundOnlyByName { file } => write!(f, "the installed release has none of the values of {file}"),
+            Self::SizesOfOtherSource { other } => {
+                write!(f, "only {other} has the installed replicas and resources, so it may be this cluster's source")
+            }
             Self::PodLabelsDiffer { origin } => {
                 write!(f, "{origin} renders pod labels that the live workload does not have")
             }
@@ -320,6 +328,7 @@ mod tests {
     #[case(Doubt::OtherRepository { repository: x() }, NEVER)]
     #[case(Doubt::InstalledValuesUnreadable, NEVER)]
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
+    #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]

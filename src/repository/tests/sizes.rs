@@ -59,11 +59,34 @@ fn an_undeployed_resize_leaves_the_choice_to_the_facts() {
     assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
 }
 
+/// The deploy may always set the replicas. But `us.yaml` may also be the source, with a change that waits for a deploy.
+#[rstest]
+#[case::one_fact("site: us\nzone: a", true)]
+#[case::two_facts("site: us\nzone: b", false)]
+fn a_file_that_every_revision_contradicts_is_at_most_a_doubt(#[case] facts: &str, #[case] is_doubted: bool) {
+    let mut tree = release(&INSTALLED.replace("site: www", facts));
+    tree.live.release.as_mut().unwrap()["config"]["zone"] = json!("a");
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", &format!("{}zone: a\n", other_environment()));
+
+    let source = tree.identify().unwrap();
+
+    assert_eq!(source.pipeline.label(), "eu.yaml");
+    assert_eq!(has_size_doubt(&source), is_doubted);
+}
+
+fn has_size_doubt(source: &identify::Source) -> bool {
+    !source.doubts.only(|doubt| matches!(doubt, doubt::Doubt::SizesOfOtherSource { .. })).is_empty()
+}
+
 #[test]
-fn a_file_that_every_revision_contradicts_is_no_rival() {
-    let mut tree = release(&INSTALLED.replace("www", "us"));
-    commit(&mut tree, LONG_BEFORE, "eu.yaml", &other_environment());
-    assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
+#[ignore = "needs helm"]
+fn a_declaration_ends_the_doubt_about_a_helmfile_environment() {
+    let files = [("prod.yaml", "replicas: 1\nsite: www\n"), ("test.yaml", "replicas: 3\nsite: test\n")];
+    let mut tree = declarations::helmfile(&files, "{key: a, replicas: 3, site: www}");
+    assert!(has_size_doubt(&tree.identify().unwrap()));
+
+    tree.options.naming.declaration = Some(Declaration::Environment("prod".to_owned()));
+    assert_eq!(tree.place().unwrap().unverified(), None);
 }
 
 #[rstest]

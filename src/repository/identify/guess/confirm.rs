@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
-use super::facts::{Mismatch, contradictions, is_closer_to_base};
+use super::facts::{Mismatch, Rivalry, contradictions, is_closer_to_base};
 use super::release::{
     InstalledValues, drop_files_of_other_releases, former_versions, installed_values, is_or_was_identical,
 };
-use super::sizes::file_with_installed_sizes;
+use super::sizes::{SizeRival, size_rival};
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -37,10 +37,15 @@ pub(super) fn confirm(
 
     let mut doubts = Vec::from_iter(values_mismatch(subject, snapshot, naming, &selected.resolved.leaf));
     if naming.named_file().is_none() {
-        if let Some(rival) = rival_file(subject, snapshot, &selected.resolved.leaf) {
-            let origins = vec![selected.pipeline.label(), rival];
+        let leaf = &selected.resolved.leaf;
+        let sized = file_with_installed_sizes(subject, snapshot, leaf);
+        let uncontradicted = sized.as_ref().filter(|rival| rival.rivalry == Rivalry::Uncontradicted);
+        if let Some(rival) = former_rival(subject, snapshot, leaf).or(uncontradicted.map(|rival| rival.file)) {
+            let origins = vec![selected.pipeline.label(), rival.to_owned()];
             return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
         }
+
+        doubts.extend(sized.map(|rival| Doubt::SizesOfOtherSource { other: rival.file.to_owned() }));
         doubts.extend(without_installed_values(subject, &selected));
         doubts.extend(possible_base(subject, snapshot, &selected));
         doubts.extend(label_mismatch(subject, &selected));
@@ -73,7 +78,8 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     }
 
     let values = installed.values_of(file);
-    if let Some(other) = installed.other_layer(&values).or_else(|| former_layer(subject, installed, file)) {
+    let former = former_layer(subject, installed, file).filter(|_| helm.helmfile.is_none());
+    if let Some(other) = installed.other_layer(&values).or(former) {
         return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
     }
     let is_weak_guess = explicit.is_none() && installed.agrees_trivially(&values);
@@ -94,22 +100,33 @@ fn former_layer<'a>(subject: Subject<'a>, installed: InstalledValues<'_>, file: 
     Some(versions.iter().find(|version| installed.is_supplier(&version.values, &differing))?.file)
 }
 
-/// Another values file, against which the facts may speak only because git and the release are out of step. It had the
-/// installed values when they were deployed, or it alone has their sizes.
-fn rival_file(subject: Subject<'_>, snapshot: Snapshot<'_>, leaf: &Build) -> Option<String> {
-    let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
-    let chosen = files.last()?;
+/// Another values file that had the installed values when they were deployed. The facts speak against it only because
+/// of a change that may still wait for its deploy.
+fn former_rival<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, leaf: &'a Build) -> Option<&'a str> {
+    let chosen = plain_helm_files(leaf)?.last()?;
     let installed = installed_values(subject, snapshot)?;
 
     let identical = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
     let mut rivals = identical.map(|version| version.file).collect::<Vec<_>>();
     rivals.push(chosen);
     drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
+    rivals.into_iter().find(|file| file != chosen)
+}
 
-    let former = rivals.into_iter().find(|file| file != chosen);
-    // A file that is consistent with the release is reported as a layer.
-    let is_layered = installed.other_layer(&installed.merged(files)).is_some();
-    former.or_else(|| file_with_installed_sizes(subject, installed, files).filter(|_| !is_layered)).map(str::to_owned)
+/// Leaves a file that is consistent with the release to [`values_mismatch`], because it may be a layer.
+fn file_with_installed_sizes<'a>(
+    subject: Subject<'a>,
+    snapshot: Snapshot<'a>,
+    leaf: &'a Build,
+) -> Option<SizeRival<'a>> {
+    let files = plain_helm_files(leaf)?;
+    let installed = installed_values(subject, snapshot)?;
+    size_rival(subject, installed, files).filter(|_| installed.other_layer(&installed.merged(files)).is_none())
+}
+
+fn plain_helm_files(leaf: &Build) -> Option<&[String]> {
+    let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
+    Some(files)
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

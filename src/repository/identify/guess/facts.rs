@@ -45,6 +45,14 @@ pub(crate) enum SizeFit {
     Unknown,
 }
 
+/// What speaks against the only source with the installed sizes. The stronger rival comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rivalry {
+    Uncontradicted,
+    /// That may be the fact that names its environment, or a change that waits for a deploy.
+    ContradictedOnce,
+}
+
 impl Mismatch {
     pub(crate) fn between(source: &Value, live: &Value) -> Self {
         let mut source = facts(source);
@@ -112,10 +120,18 @@ impl Mismatch {
         self.rules_out(other) || self.corrects(other) && !other.corrects(self) && !self.lacks_sizes_of(other)
     }
 
-    /// Whether only `other` has the installed sizes, and nothing contradicts it that does not contradict this source too.
-    pub(super) fn lacks_sizes_of(&self, other: &Self) -> bool {
-        let SizeFit::Installed { contradicted } = &other.sizes else { return false };
-        self.sizes == SizeFit::Never && contradicted.iter().all(|field| self.source.contains_key(field))
+    fn lacks_sizes_of(&self, other: &Self) -> bool {
+        self.size_rivalry(other) == Some(Rivalry::Uncontradicted)
+    }
+
+    /// `None` unless only `other` has the installed sizes. A fact that contradicts both sources does not count.
+    pub(super) fn size_rivalry(&self, other: &Self) -> Option<Rivalry> {
+        let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&self.sizes, &other.sizes) else { return None };
+        match contradicted.iter().filter(|field| !self.source.contains_key(*field)).count() {
+            0 => Some(Rivalry::Uncontradicted),
+            1 => Some(Rivalry::ContradictedOnce),
+            _ => None,
+        }
     }
 
     /// Whether this source has the live value of a field for which `other` has another.

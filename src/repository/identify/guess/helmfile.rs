@@ -148,7 +148,12 @@ fn select_environment<'a>(
 
     let first = candidates[0].release;
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
-    let doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
+    let sized =
+        all.iter().find(|other| candidates.iter().all(|one| one.mismatch.size_rivalry(&other.mismatch).is_some()));
+    let sized = sized.filter(|_| !naming.names_source()).map(|other| other.release.label());
+    let doubts = Doubts::default()
+        .with(has_drifted.then(|| drift(first)))
+        .with(sized.map(|other| Doubt::SizesOfOtherSource { other }));
     doubts.check(Basis::of(naming, false), subject.workload, &first.label())?;
 
     let mut twins =

@@ -2,18 +2,24 @@
 //!
 //! They are volatile, so they never choose a source. But git may not show why the real source has a setting that the
 //! release lacks, as after `helm rollback` or in a shallow clone. That setting would then choose another environment. So
-//! a source that never had the installed sizes does not rule out one that has them.
+//! a source that never had the installed sizes does not rule out one that has them. If one fact contradicts the latter,
+//! the facts still decide, but the edit is not verified.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::facts::{Mismatch, SizeFit, facts, is_size};
+use super::facts::{Mismatch, Rivalry, SizeFit, facts, is_size};
 use super::release::{InstalledValues, drop_files_of_other_releases, installed_values};
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::json::{self, differences, leaves};
+
+pub(super) struct SizeRival<'a> {
+    pub file: &'a str,
+    pub rivalry: Rivalry,
+}
 
 /// Whether `values` have the replicas and resources of `config`.
 pub(super) fn has_sizes(values: &Value, config: &Value) -> bool {
@@ -56,11 +62,11 @@ fn always_contradicted(installed: InstalledValues<'_>, values: &Value) -> BTreeS
 }
 
 /// For the `layers` of a plain Helm release that never had its sizes: another last file, with which they have them.
-pub(super) fn file_with_installed_sizes<'a>(
+pub(super) fn size_rival<'a>(
     subject: Subject<'a>,
     installed: InstalledValues<'a>,
     layers: &'a [String],
-) -> Option<&'a str> {
+) -> Option<SizeRival<'a>> {
     let (last, below) = layers.split_last()?;
     let own = Some(compare(subject, installed, layers)).filter(|own| own.sizes == SizeFit::Never)?;
 
@@ -72,12 +78,14 @@ pub(super) fn file_with_installed_sizes<'a>(
 
     // A file that lacks most of what `layers` supply belongs to another application.
     let supplied = facts(installed.config).len().saturating_sub(own.live.len());
-    files.into_iter().find(|file| {
-        let other = compare(subject, installed, &[below, &[(*file).to_owned()]].concat());
+    let rivals = files.into_iter().filter_map(|file| {
+        let other = compare(subject, installed, &[below, &[file.to_owned()]].concat());
         let lacking =
             other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
-        own.lacks_sizes_of(&other) && 2 * lacking.count() <= supplied
-    })
+        let rivalry = own.size_rivalry(&other).filter(|_| 2 * lacking.count() <= supplied)?;
+        Some(SizeRival { file, rivalry })
+    });
+    rivals.min_by_key(|rival| rival.rivalry)
 }
 
 fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
