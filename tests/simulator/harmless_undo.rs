@@ -276,6 +276,22 @@ async fn a_second_rollback_does_not_lead_back_to_undone_values(#[case] later: &[
     assert_eq!(shop.pod_values("web"), [BEFORE_RUN; 2]);
 }
 
+#[rstest]
+#[case::raise("200m", "requests.memory=96Mi,limits.memory=96Mi")]
+#[case::cut("50m", "requests.memory=96Mi,limits.memory=96Mi")]
+#[case::same_value("200m", "requests.cpu=300m,limits.cpu=300m")]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_a_template_with_only_limits_guaranteed(#[case] cpu: &str, #[case] later: &str) {
+    let shop = World::new().deployment("web", 2, "limits.cpu=100m,limits.memory=64Mi").start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu={cpu},limits.cpu={cpu} {AT_ONCE}")).await.succeeds();
+    shop.kapr(&format!("rollout deployment/web --set {later} {AT_ONCE}")).await.succeeds();
+    shop.kapr("adopt deployment/web --yes").await.succeeds();
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+
+    assert_eq!(shop.template_values("web"), format!("limits.cpu={cpu},limits.memory=64Mi"));
+}
+
 /// Without a request, a new pod would request the whole limit of the earlier run.
 #[rstest]
 #[case::same_limit("limits.cpu=300m")]

@@ -2,7 +2,7 @@
 
 use insta::assert_snapshot;
 
-use super::cluster::{CPU, MEMORY, MEMORY_LIMIT, web};
+use super::cluster::{CPU, MEMORY, MEMORY_LIMIT, RESOURCES, web};
 use super::journey::Journey;
 
 fn java_options(heap: &str) -> String {
@@ -61,4 +61,19 @@ async fn a_request_stays_too_if_admission_rejects_it_beside_the_kept_limit() {
     journey.kapr("rollback deploy/web --yes", 4).await;
 
     assert_eq!([journey.template("web", MEMORY), journey.template("web", MEMORY_LIMIT)], ["256Mi", "512Mi"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_pod_gets_the_request_that_a_kept_limit_implies() {
+    let java = web().replace("image: app:1", "image: app:1\n        envFrom: [{configMapRef: {name: jvm}}]");
+    let only_limits = java.replace(RESOURCES, "{limits: {cpu: 100m, memory: 128Mi}}");
+    let mut journey = Journey::start(&[java_options("64m"), only_limits]).await;
+    journey.kapr("rollout deploy/web --limits=memory=512Mi --requests=memory=512Mi --persist=adopt --yes", 0).await;
+    journey.apply("The heap grows.", &java_options("300m")).await;
+
+    journey.kapr("rollback deploy/web --yes", 4).await;
+
+    assert_eq!(journey.pods("web", MEMORY), ["512Mi"; 3]);
+    assert_eq!(journey.template("web", MEMORY_LIMIT), "512Mi");
+    assert!(["none", "512Mi"].contains(&&*journey.template("web", MEMORY)));
 }

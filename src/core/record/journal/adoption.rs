@@ -109,8 +109,9 @@ impl Adoption {
                 continue;
             };
             let mut higher = Resources::default();
-            higher.set(slot.key, desired.value(slot.key).max(previous.value(slot.key)));
-            *previous = previous.with_values_and_old_requests(&higher);
+            let [adopted, old] = [desired, &*previous].map(|block| block.with_implied_requests().value(slot.key));
+            higher.set(slot.key, adopted.max(old));
+            *previous = previous.giving_pods(&higher);
         }
         self
     }
@@ -123,7 +124,7 @@ impl Adoption {
             let Some(desired) = self.desired.get(name) else { continue };
 
             let mut carried = Resources::default();
-            for (key, adopted) in desired.values().present() {
+            for (key, adopted) in desired.values().with_implied_requests().present() {
                 let slot = Slot { container: name.clone(), key };
                 if run.undoes(&slot) {
                     carried.set(key, earlier.amount(&slot));
@@ -132,7 +133,7 @@ impl Adoption {
                 }
             }
 
-            let block = previous.with_values_and_old_requests(&carried);
+            let block = previous.giving_pods(&carried);
             if block.values().without_zero_limits().request_above_limit().is_none() {
                 *previous = block;
             }

@@ -43,11 +43,18 @@ impl ResourceBlock {
         out
     }
 
-    /// Like [`Self::with_values`], but spells out a request that has followed from a limit, if that limit changes.
+    /// The block whose pods have these values, and otherwise those of this block. It adds a request only if the limit does
+    /// not imply it.
     #[must_use]
-    pub(crate) fn with_values_and_old_requests(&self, values: &Resources) -> Self {
+    pub(crate) fn giving_pods(&self, values: &Resources) -> Self {
         let on_pods = self.values().with_implied_requests().overlaid(values);
-        let block = self.with_values(values);
+
+        let mut spelled_out = *values;
+        for (request, _) in ResourceKey::PAIRS.into_iter().filter(|(request, _)| self.value(*request).is_none()) {
+            spelled_out.set(request, None);
+        }
+
+        let block = self.with_values(&spelled_out);
         block.with_values(&on_pods.changes_from(&block.values().with_implied_requests()))
     }
 
