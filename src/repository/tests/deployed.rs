@@ -178,6 +178,9 @@ fn a_file_that_agreed_at_the_deploy(#[case] replicas: &str, #[case] want: Option
     let mut tree = tagged_release(&other);
     commit(&mut tree, AFTER, "us.yaml", &other.replace("www", "us"));
     assert_eq!(source(&tree).as_deref(), want);
+
+    commit(&mut tree, AFTER, "eu.yaml", &INSTALLED.replace("100m", "300m"));
+    assert_eq!(source(&tree).as_deref(), want);
 }
 
 #[test]

@@ -15,7 +15,7 @@
 //!   the names of the releases in all namespaces, or else in the command's.
 //! - A file that is identical but for the goal wins, unless another one fits an earlier revision of the release.
 //! - A file also counts as it was in a recent commit, because its change may still wait for a deploy. Beside a file
-//!   that has the installed sizes (see `sizes.rs`), that version needs the sizes of some revision.
+//!   that has or had the installed sizes (see `sizes.rs`), that version needs the sizes of some revision.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
@@ -142,7 +142,9 @@ impl<'a> InstalledValues<'a> {
         let fits = |values: &Value| overlaps(values) && self.agrees(values);
 
         let mut files = self.find_files(paths, fits);
-        let has_sized_file = files.iter().any(|file| has_sizes(&self.values_of(file), self.config));
+        let current = files.iter().map(|file| self.values_of(file));
+        let earlier = former.iter().filter(|one| files.contains(&one.file)).map(|one| one.values.clone());
+        let has_sized_file = current.chain(earlier).any(|values| has_sizes(&values, self.config));
         for version in former.iter().filter(|version| fits(&version.values)) {
             let is_rival = !has_sized_file || has_sizes_of_a_revision(*self, &version.values);
             if is_rival && !files.contains(&version.file) {
