@@ -74,6 +74,18 @@ fn a_file_that_every_revision_contradicts_is_at_most_a_doubt(#[case] facts: &str
     assert_eq!(has_size_doubt(&source), is_doubted);
 }
 
+#[rstest]
+#[case::its_name("eu", false)]
+#[case::its_host("shop.EU-west.example", false)]
+#[case::another_word("queue", true)]
+fn a_fact_that_names_the_environment_outweighs_the_sizes(#[case] site: &str, #[case] is_doubted: bool) {
+    let mut tree = release(INSTALLED);
+    tree.live.release.as_mut().unwrap()["config"]["site"] = json!(site);
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", &other_environment().replace("www", site));
+
+    assert_eq!(has_size_doubt(&tree.identify().unwrap()), is_doubted);
+}
+
 fn has_size_doubt(source: &identify::Source) -> bool {
     !source.doubts.only(|doubt| matches!(doubt, doubt::Doubt::SizesOfOtherSource { .. })).is_empty()
 }

@@ -46,11 +46,13 @@ pub(crate) enum SizeFit {
 }
 
 /// What speaks against the only source with the installed sizes. The stronger rival comes first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rivalry {
     Uncontradicted,
-    /// That may be the fact that names its environment, or a change that waits for a deploy.
-    ContradictedOnce,
+    /// By this live value, whose change may wait for a deploy.
+    ContradictedOnce {
+        live: String,
+    },
 }
 
 impl Mismatch {
@@ -127,9 +129,9 @@ impl Mismatch {
     /// `None` unless only `other` has the installed sizes. A fact that contradicts both sources does not count.
     pub(super) fn size_rivalry(&self, other: &Self) -> Option<Rivalry> {
         let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&self.sizes, &other.sizes) else { return None };
-        match contradicted.iter().filter(|field| !self.source.contains_key(*field)).count() {
-            0 => Some(Rivalry::Uncontradicted),
-            1 => Some(Rivalry::ContradictedOnce),
+        match contradicted.iter().filter(|field| !self.source.contains_key(*field)).collect::<Vec<_>>()[..] {
+            [] => Some(Rivalry::Uncontradicted),
+            [field] => Some(Rivalry::ContradictedOnce { live: other.live.get(field).cloned().unwrap_or_default() }),
             _ => None,
         }
     }

@@ -6,7 +6,7 @@ use super::candidates::select_among;
 use super::declaration_check::{Finding, contradiction, mismatch_of};
 use super::deployed::lasting_mismatch;
 use super::release::{installed_values, prefer_identical};
-use super::sizes::size_fit;
+use super::sizes::{is_settled_by_name, size_fit};
 use crate::repository::Naming;
 use crate::repository::discovery::helmfile::Release;
 use crate::repository::discovery::subject::Subject;
@@ -148,8 +148,7 @@ fn select_environment<'a>(
 
     let first = candidates[0].release;
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
-    let sized =
-        all.iter().find(|other| candidates.iter().all(|one| one.mismatch.size_rivalry(&other.mismatch).is_some()));
+    let sized = all.iter().find(|other| candidates.iter().all(|one| is_size_rival(one, other)));
     let sized = sized.filter(|_| !naming.names_source()).map(|other| other.release.label());
     let doubts = Doubts::default()
         .with(has_drifted.then(|| drift(first)))
@@ -250,6 +249,12 @@ fn names(candidates: &[Candidate<'_>]) -> Vec<String> {
 /// An environment that rules out all of the `chosen` ones.
 fn rival_of<'c, 'a>(chosen: &[Candidate<'a>], all: &'c [Candidate<'a>]) -> Option<&'c Candidate<'a>> {
     all.iter().find(|other| other.is_known && chosen.iter().all(|one| other.mismatch.rules_out(&one.mismatch)))
+}
+
+fn is_size_rival(chosen: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+    let rivalry = chosen.mismatch.size_rivalry(&other.mismatch);
+    rivalry
+        .is_some_and(|one| !is_settled_by_name(&one, &chosen.release.environment.name, &other.release.environment.name))
 }
 
 fn drift(release: &Release) -> Doubt {

@@ -3,7 +3,7 @@
 //! They are volatile, so they never choose a source. But git may not show why the real source has a setting that the
 //! release lacks, as after `helm rollback` or in a shallow clone. That setting would then choose another environment. So
 //! a source that never had the installed sizes does not rule out one that has them. If one fact contradicts the latter,
-//! the facts still decide, but the edit is not verified.
+//! the facts still decide. The edit is then verified only if that fact names the environment, like `REGION=eu`.
 
 use std::collections::BTreeSet;
 
@@ -83,9 +83,22 @@ pub(super) fn size_rival<'a>(
         let lacking =
             other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
         let rivalry = own.size_rivalry(&other).filter(|_| 2 * lacking.count() <= supplied)?;
-        Some(SizeRival { file, rivalry })
+        (!is_settled_by_name(&rivalry, last, file)).then_some(SizeRival { file, rivalry })
     });
-    rivals.min_by_key(|rival| rival.rivalry)
+    rivals.min_by(|one, other| one.rivalry.cmp(&other.rivalry))
+}
+
+/// Whether the one fact against a rival has a word that only the name of the chosen source has. `prod` also matches
+/// `production`.
+pub(super) fn is_settled_by_name(rivalry: &Rivalry, chosen: &str, rival: &str) -> bool {
+    let Rivalry::ContradictedOnce { live } = rivalry else { return false };
+    let own_words = &words(chosen) - &words(rival);
+    words(live).iter().any(|word| own_words.iter().any(|own| word.starts_with(own) || own.starts_with(word)))
+}
+
+fn words(text: &str) -> BTreeSet<String> {
+    let all = text.split(|next: char| !next.is_alphanumeric());
+    all.filter(|word| word.len() > 1).map(str::to_lowercase).collect()
 }
 
 fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
