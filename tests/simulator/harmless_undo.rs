@@ -214,20 +214,33 @@ async fn a_rollback_does_not_wait_for_the_back_off_of_a_stopped_container() {
     assert_eq!(shop.pod_values("web"), [BEFORE_RUN]);
 }
 
+const RAISED: &str = "requests.cpu=300m,requests.memory=64Mi,limits.memory=256Mi";
+
 /// `adopt` writes the values of both runs, and `rollback` undoes only the second.
 #[rstest]
-#[case::raise("limits.memory=256Mi", "requests.cpu=100m")]
-#[case::cut("requests.memory=32Mi", "requests.cpu=100m")]
-#[case::added_value("limits.cpu=1 --allow-one-way", "requests.cpu=100m")]
-#[case::same_value("limits.memory=256Mi", "limits.memory=512Mi")]
-#[case::request_above_the_first_limit("requests.memory=200Mi,limits.memory=256Mi", "limits.memory=512Mi")]
-#[case::listed_again("limits.memory=256Mi", "requests.cpu=100m,limits.memory=256Mi")]
+#[case::raise("limits.memory=256Mi", "requests.cpu=100m", RAISED)]
+#[case::cut("requests.memory=32Mi", "requests.cpu=100m", "requests.cpu=300m,requests.memory=32Mi,limits.memory=128Mi")]
+#[case::added_value(
+    "limits.cpu=1 --allow-one-way",
+    "requests.cpu=100m",
+    "requests.cpu=300m,requests.memory=64Mi,limits.cpu=1,limits.memory=128Mi"
+)]
+#[case::same_value("limits.memory=256Mi", "limits.memory=512Mi", RAISED)]
+#[case::request_above_the_first_limit(
+    "requests.memory=200Mi,limits.memory=256Mi",
+    "limits.memory=512Mi",
+    "requests.cpu=300m,requests.memory=200Mi,limits.memory=256Mi"
+)]
+#[case::listed_again("limits.memory=256Mi", "requests.cpu=100m,limits.memory=256Mi", RAISED)]
 #[tokio::test(start_paused = true)]
-async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(#[case] earlier: &str, #[case] later: &str) {
+async fn a_rollback_leaves_the_adopted_value_of_an_earlier_run(
+    #[case] earlier: &str,
+    #[case] later: &str,
+    #[case] want: &str,
+) {
     let shop = World::new().deployment("web", 2, "requests.cpu=300m,requests.memory=64Mi,limits.memory=128Mi");
     let shop = shop.start().await;
     shop.kapr(&format!("rollout deployment/web --set {earlier} {AT_ONCE}")).await.succeeds();
-    let want = &*shop.pod_values("web").remove(0);
     shop.kapr(&format!("rollout deployment/web --set {later} {AT_ONCE}")).await.succeeds();
     shop.kapr("adopt deployment/web --yes").await.succeeds();
     let pods = shop.pod_names("web");
@@ -302,7 +315,7 @@ async fn a_rollback_leaves_the_request_that_the_first_limit_implied(#[case] late
     let shop = World::new().deployment("web", 2, "requests.memory=64Mi,limits.cpu=100m,limits.memory=128Mi");
     let shop = shop.start().await;
     shop.kapr(&format!("rollout deployment/web --set limits.cpu=400m {AT_ONCE}")).await.succeeds();
-    let want = &*shop.pod_values("web").remove(0);
+    let want = "requests.cpu=100m,requests.memory=64Mi,limits.cpu=400m,limits.memory=128Mi";
     shop.kapr(&format!("rollout deployment/web --set {later} {AT_ONCE}")).await.succeeds();
     shop.kapr("adopt deployment/web --yes").await.succeeds();
 
