@@ -111,7 +111,7 @@ impl Adoption {
             let mut higher = Resources::default();
             let [adopted, old] = [desired, &*previous].map(|block| block.with_implied_requests().value(slot.key));
             higher.set(slot.key, adopted.max(old));
-            *previous = previous.giving_pods(&higher);
+            *previous = previous.with_pod_values(&higher);
         }
         self
     }
@@ -133,7 +133,7 @@ impl Adoption {
                 }
             }
 
-            let block = previous.giving_pods(&carried);
+            let block = previous.with_pod_values(&carried);
             if block.values().without_zero_limits().request_above_limit().is_none() {
                 *previous = block;
             }

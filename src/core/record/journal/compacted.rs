@@ -85,10 +85,10 @@ impl RunSummary {
     /// Whether the template had this amount before it, and still had it afterwards.
     pub(crate) fn has_left_in_template(&self, slot: &Slot, amount: u64) -> bool {
         // A template that had the target of a failed run needs its undo.
-        let has_tried_other_amount = self.started.task.is_rollout()
-            && self.outcome != RunOutcome::Persisted
-            && self.started.target.amount(slot) != Some(amount);
-        let leaves_template = self.outcome == RunOutcome::ValidatedWithoutPersistence || has_tried_other_amount;
+        let is_unpersisted_rollout = self.started.task.is_rollout() && self.outcome != RunOutcome::Persisted;
+        let has_other_target = self.started.target.amount(slot) != Some(amount);
+        let leaves_template =
+            self.outcome == RunOutcome::ValidatedWithoutPersistence || is_unpersisted_rollout && has_other_target;
         leaves_template && self.started.template.given(slot) == Some(amount)
     }
 

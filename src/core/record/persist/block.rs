@@ -46,7 +46,7 @@ impl ResourceBlock {
     /// The block whose pods have these values, and otherwise those of this block. It adds a request only if the limit does
     /// not imply it.
     #[must_use]
-    pub(crate) fn giving_pods(&self, values: &Resources) -> Self {
+    pub(crate) fn with_pod_values(&self, values: &Resources) -> Self {
         let on_pods = self.values().with_implied_requests().overlaid(values);
 
         let mut spelled_out = *values;
