@@ -90,16 +90,29 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "config": release["config"],
         "revision": release["version"],
         "deployedAt": release["info"]["last_deployed"],
+        "isRollback": is_rollback(&release["info"]),
         "installed": installed,
     }))
 }
 
-/// The values of the last revisions before this one, as far as Helm has kept them. They may contain secrets.
-pub(crate) async fn earlier_values(connection: &Connection, namespace: &str, name: &str, revision: u64) -> Vec<Value> {
-    #[derive(serde::Deserialize)]
+/// Helm records a rollback only in the description of the new revision.
+fn is_rollback(info: &Value) -> bool {
+    info["description"].as_str().is_some_and(|text| text.starts_with("Rollback to "))
+}
+
+/// The last revisions before this one, newest first, as far as Helm has kept them. Their values may contain secrets.
+pub(crate) async fn earlier_revisions(
+    connection: &Connection,
+    namespace: &str,
+    name: &str,
+    revision: u64,
+) -> Vec<Value> {
+    #[derive(serde::Deserialize, Default)]
+    #[serde(default)]
     struct Release {
-        #[serde(default)]
         config: Value,
+        info: Value,
+        version: u64,
     }
 
     let revisions = (1..revision).rev().take(EARLIER_REVISIONS).map(|number| number.to_string()).collect::<Vec<_>>();
@@ -108,7 +121,13 @@ pub(crate) async fn earlier_values(connection: &Connection, namespace: &str, nam
     }
     let earlier = ListParams::default().labels(&format!("owner=helm,name={name},version in ({})", revisions.join(",")));
     let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&earlier).await;
-    secrets.into_iter().flatten().filter_map(decode::<Release>).map(|release| release.config).collect()
+
+    let mut releases = secrets.into_iter().flatten().filter_map(decode::<Release>).collect::<Vec<_>>();
+    releases.sort_by_key(|release| release.version);
+    let newest_first = releases.into_iter().rev().map(|Release { config, info, version }| {
+        json!({"config": config, "revision": version, "deployedAt": info["last_deployed"], "isRollback": is_rollback(&info)})
+    });
+    newest_first.collect()
 }
 
 /// The names of the releases in the cluster, or else in the command's namespace. Only metadata is read.

@@ -60,7 +60,7 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
         if let Some(release) = release.as_mut().filter(|_| live.owners.len() < 2) {
             let revision = release["revision"].as_u64().unwrap_or_default();
             release["earlier"] =
-                Box::pin(gitops::earlier_values(&session.connection, namespace, name, revision)).await.into();
+                Box::pin(gitops::earlier_revisions(&session.connection, namespace, name, revision)).await.into();
         }
         live.release = release;
     }

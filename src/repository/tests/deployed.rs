@@ -73,7 +73,7 @@ fn the_only_file_that_has_had_the_values_is_the_source() {
 /// The installed values after `helm upgrade --set` has changed one. Helm keeps the revision from before.
 pub(super) fn with_hotfix(mut tree: WorkTree, old: &str, new: &str) -> WorkTree {
     let release = tree.live.release.as_mut().unwrap();
-    release["earlier"] = json!([release["config"]]);
+    release["earlier"] = json!([{"config": release["config"], "deployedAt": DEPLOYED_AT}]);
     release["config"] = json_documents(&INSTALLED.replace(old, new)).remove(0);
     tree
 }

@@ -41,7 +41,7 @@ pub(crate) struct InstalledValues<'a> {
     pub snapshot: Snapshot<'a>,
     /// The merged user-supplied values. They may contain secrets.
     pub config: &'a Value,
-    /// Those of its last revisions.
+    /// Its last revisions, newest first.
     pub earlier: &'a [Value],
 }
 
@@ -59,7 +59,7 @@ impl<'a> InstalledValues<'a> {
 
     /// The values of its last revisions, with the installed ones.
     pub(crate) fn revisions(&self) -> impl Iterator<Item = &'a Value> + use<'a> {
-        self.earlier.iter().chain([self.config])
+        self.earlier.iter().map(|revision| &revision["config"]).chain([self.config])
     }
 
     /// The paths of the values that can identify an environment.
@@ -289,17 +289,34 @@ pub(crate) fn prefer_identical<'a, T>(
     values_of: impl Fn(&T, Snapshot<'_>) -> Value,
 ) {
     let Some(installed) = installed_values(sought.subject, snapshot).filter(|_| candidates.len() > 1) else { return };
-    let has = |candidate: &T, config: &'a Value| {
-        InstalledValues { config, ..installed }.is_identical_but_for(&values_of(candidate, snapshot), sought.desired)
-    };
-    let had = |candidate: &T, config: &'a Value| {
-        let revisions = DeployHistory::of(sought.subject).deployable(&files_of(candidate));
-        let mut values = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..snapshot }));
-        values.any(|values| InstalledValues { config, ..installed }.is_identical(&values))
-    };
+    let history = DeployHistory::of(sought.subject);
 
-    if candidates.iter().any(|one| has(one, installed.config) || had(one, installed.config)) {
-        candidates.retain(|one| installed.revisions().any(|config| has(one, config) || had(one, config)));
+    let mut all = Vec::new();
+    for candidate in candidates.iter() {
+        let revisions = history.deployable(&files_of(candidate));
+        let former = revisions.iter().map(|edits| values_of(candidate, Snapshot { edits, ..snapshot })).collect();
+        all.push(RecentValues { now: values_of(candidate, snapshot), former });
+    }
+
+    if all.iter().any(|values| values.have_been(installed, sought.desired)) {
+        let mut stays = all.iter().map(|values| {
+            installed
+                .revisions()
+                .any(|config| values.have_been(InstalledValues { config, ..installed }, sought.desired))
+        });
+        candidates.retain(|_| stays.next() == Some(true));
+    }
+}
+
+/// What a candidate has, and what it may have had at the last deploy.
+struct RecentValues {
+    now: Value,
+    former: Vec<Value>,
+}
+
+impl RecentValues {
+    fn have_been(&self, installed: InstalledValues<'_>, desired: &ContainerResources) -> bool {
+        installed.is_identical_but_for(&self.now, desired) || self.former.iter().any(|one| installed.is_identical(one))
     }
 }
 
