@@ -68,6 +68,15 @@ pub(crate) enum Doubt {
     SizesOfOtherSource {
         other: String,
     },
+    /// `other` had the values of that revision of the release, which may have kept them since.
+    RevisionOfOtherSource {
+        other: String,
+        revision: u64,
+    },
+    /// `other` is one change away from the installed values, and that change may wait for its deploy.
+    HistoryIncomplete {
+        other: String,
+    },
     PodLabelsDiffer {
         origin: String,
     },
@@ -127,6 +136,8 @@ impl Doubt {
             | Self::InstalledValuesUnreadable
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
+            | Self::RevisionOfOtherSource { .. }
+            | Self::HistoryIncomplete { .. }
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
@@ -154,6 +165,14 @@ impl Doubt {
             | Self::MayBeItsSource { .. } => false,
         };
         if is_accepted { Weight::Unverified } else { Weight::Refuse }
+    }
+
+    /// Whether another values file or helmfile environment may be the source, so that a declaration ends the doubt.
+    pub(crate) const fn is_about_rival(&self) -> bool {
+        matches!(
+            self,
+            Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::HistoryIncomplete { .. }
+        )
     }
 
     pub(crate) const fn is_about_rendering(&self) -> bool {
@@ -202,6 +221,12 @@ impl fmt::Display for Doubt {
             Self::FoundOnlyByName { file } => write!(f, "the installed release has none of the values of {file}"),
             Self::SizesOfOtherSource { other } => {
                 write!(f, "only {other} has the installed replicas and resources, so it may be this cluster's source")
+            }
+            Self::RevisionOfOtherSource { other, revision } => {
+                write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
+            }
+            Self::HistoryIncomplete { other } => {
+                write!(f, "the git history is too short to rule out {other} as this cluster's source")
             }
             Self::PodLabelsDiffer { origin } => {
                 write!(f, "{origin} renders pod labels that the live workload does not have")
@@ -329,6 +354,8 @@ mod tests {
     #[case(Doubt::InstalledValuesUnreadable, NEVER)]
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
+    #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
+    #[case(Doubt::HistoryIncomplete { other: x() }, NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]

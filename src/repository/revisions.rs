@@ -45,6 +45,8 @@ pub(crate) struct DeployedBranch {
     changes: Memo<Vec<String>, Arc<[Change]>>,
     /// The commits that have added files, and not merely renamed them.
     additions: OnceLock<Vec<Change>>,
+    /// The time of the oldest commit, if the clone is shallow.
+    cut_off_at: OnceLock<Option<Timestamp>>,
     /// By `COMMIT:FILE`.
     texts: Memo<String, Arc<str>>,
     checkout_changed_at: Memo<Vec<String>, Option<Timestamp>>,
@@ -142,6 +144,22 @@ impl DeployedBranch {
         // In a shallow clone, the oldest commit seems to add every file.
         let mut adding = additions.iter().rev().skip(1).filter(|change| change.files.iter().any(|one| one == file));
         adding.next().is_some_and(|first| first.at > since)
+    }
+
+    /// Whether [`Self::revisions`] has every version of the files since then.
+    pub(crate) fn has_all_changes(&self, files: &[String], since: Timestamp) -> bool {
+        let changes = self.changes_of(files, since);
+        let is_truncated = changes.len() == MAX_CHANGES && changes.iter().all(|change| change.at > since);
+        let is_cut_off = self.cut_off_at.get_or_init(|| self.read_cut_off()).is_some_and(|at| at > since);
+        !is_truncated && !is_cut_off
+    }
+
+    fn read_cut_off(&self) -> Option<Timestamp> {
+        let tip = self.tip.as_deref()?;
+        git(&self.root, &["rev-parse", "--is-shallow-repository"]).filter(|answer| answer.trim() == "true")?;
+
+        let arguments = ["log", "--format=%ct", "--no-show-signature", "--first-parent", "--max-parents=0", tip, "--"];
+        Timestamp::from_second(git(&self.root, &arguments)?.trim().parse().ok()?).ok()
     }
 
     /// Most files have not changed lately, which one list of all changes shows.

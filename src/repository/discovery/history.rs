@@ -30,6 +30,11 @@ impl<'a> DeployHistory<'a> {
         Self { files: &catalog.files, branch, deployed_at: live.deployed_at() }
     }
 
+    /// The same for an earlier deploy.
+    pub(crate) fn of_deploy_at(&self, deployed_at: Timestamp) -> Self {
+        Self { files: self.files, branch: Arc::clone(&self.branch), deployed_at }
+    }
+
     /// The files at the tip of the branch. The cluster has no edit of the checked-out branch yet.
     pub(crate) fn tip(&self) -> Snapshot<'_> {
         Snapshot { files: self.files, edits: &self.branch.contents }

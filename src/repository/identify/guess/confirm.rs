@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
-use super::facts::{Mismatch, Rivalry, contradictions, is_closer_to_base};
-use super::release::{
-    InstalledValues, drop_files_of_other_releases, former_versions, installed_values, is_or_was_identical,
-};
-use super::sizes::{SizeRival, size_rival};
+use super::facts::{Mismatch, contradictions, is_closer_to_base};
+use super::release::{InstalledValues, former_versions, installed_values, is_or_was_identical};
+use super::rival::{Rival, strongest_rival};
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -37,15 +35,18 @@ pub(super) fn confirm(
 
     let mut doubts = Vec::from_iter(values_mismatch(subject, snapshot, naming, &selected.resolved.leaf));
     if naming.named_file().is_none() {
-        let leaf = &selected.resolved.leaf;
-        let sized = file_with_installed_sizes(subject, snapshot, leaf);
-        let uncontradicted = sized.as_ref().filter(|rival| rival.rivalry == Rivalry::Uncontradicted);
-        if let Some(rival) = former_rival(subject, snapshot, leaf).or(uncontradicted.map(|rival| rival.file)) {
-            let origins = vec![selected.pipeline.label(), rival.to_owned()];
-            return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
+        if let Some(Rival { rivalry, file }) = rival_file(subject, snapshot, &selected.resolved.leaf) {
+            let Some(doubt) = rivalry.doubt(file.to_owned()) else {
+                let origins = vec![selected.pipeline.label(), file.to_owned()];
+                return Err(PlacementError::Ambiguous {
+                    workload: subject.workload.clone(),
+                    origins,
+                    files: Vec::new(),
+                });
+            };
+            doubts.push(doubt);
         }
 
-        doubts.extend(sized.map(|rival| Doubt::SizesOfOtherSource { other: rival.file.to_owned() }));
         doubts.extend(without_installed_values(subject, &selected));
         doubts.extend(possible_base(subject, snapshot, &selected));
         doubts.extend(label_mismatch(subject, &selected));
@@ -78,8 +79,8 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     }
 
     let values = installed.values_of(file);
-    let former = former_layer(subject, installed, file).filter(|_| helm.helmfile.is_none());
-    if let Some(other) = installed.other_layer(&values).or(former) {
+    let other = installed.other_layer(&values);
+    if let Some(other) = other.or_else(|| helm.helmfile.is_none().then(|| former_layer(subject, installed, file))?) {
         return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
     }
     let is_weak_guess = explicit.is_none() && installed.agrees_trivially(&values);
@@ -100,33 +101,14 @@ fn former_layer<'a>(subject: Subject<'a>, installed: InstalledValues<'_>, file: 
     Some(versions.iter().find(|version| installed.is_supplier(&version.values, &differing))?.file)
 }
 
-/// Another values file that had the installed values when they were deployed. The facts speak against it only because
-/// of a change that may still wait for its deploy.
-fn former_rival<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, leaf: &'a Build) -> Option<&'a str> {
-    let chosen = plain_helm_files(leaf)?.last()?;
-    let installed = installed_values(subject, snapshot)?;
-
-    let identical = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
-    let mut rivals = identical.map(|version| version.file).collect::<Vec<_>>();
-    rivals.push(chosen);
-    drop_files_of_other_releases(&mut rivals, subject.release_name(), &subject.live.release_names);
-    rivals.into_iter().find(|file| file != chosen)
-}
-
-/// Leaves a file that is consistent with the release to [`values_mismatch`], because it may be a layer.
-fn file_with_installed_sizes<'a>(
-    subject: Subject<'a>,
-    snapshot: Snapshot<'a>,
-    leaf: &'a Build,
-) -> Option<SizeRival<'a>> {
-    let files = plain_helm_files(leaf)?;
-    let installed = installed_values(subject, snapshot)?;
-    size_rival(subject, installed, files).filter(|_| installed.other_layer(&installed.merged(files)).is_none())
-}
-
-fn plain_helm_files(leaf: &Build) -> Option<&[String]> {
+/// Leaves a release with a further layer to [`values_mismatch`].
+fn rival_file<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, leaf: &'a Build) -> Option<Rival<'a>> {
     let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
-    Some(files)
+    let installed = installed_values(subject, snapshot)?;
+
+    let is_identical = files.last().is_some_and(|file| is_or_was_identical(subject, snapshot, file));
+    let has_further_layer = !is_identical && installed.other_layer(&installed.merged(files)).is_some();
+    if has_further_layer { None } else { strongest_rival(subject, installed, files) }
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

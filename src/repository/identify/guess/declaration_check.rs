@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::lasting_mismatch;
 use super::facts::{Mismatch, facts};
+use super::past::{Compared, Past};
 use super::release::installed_values;
-use super::sizes::size_fit;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::Naming;
 use crate::repository::discovery::subject::Subject;
@@ -103,11 +103,11 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
         return Finding::Neutral;
     }
 
-    let own = with_sizes(subject, snapshot, helm, own);
+    let own = with_past(subject, snapshot, helm, own);
     for Rival { files, description } in rivals(subject, snapshot, helm, &own, is_whole) {
         let rival = HelmBuild { files, ..helm.clone() };
         let Some(other) = mismatch_of(subject, snapshot, &rival) else { continue };
-        let other = with_sizes(subject, snapshot, &rival, other);
+        let other = with_past(subject, snapshot, &rival, other);
         let adds_nothing_wrong = other.source.keys().all(|field| own.source.contains_key(field));
         let concerns_file = is_whole || of_last_file.iter().any(|field| !other.live.contains_key(field));
         if other.refutes(&own) && (adds_nothing_wrong || other.corrects(&own)) && concerns_file {
@@ -122,8 +122,9 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
     Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
 }
 
-fn with_sizes(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild, mismatch: Mismatch) -> Mismatch {
-    Mismatch { sizes: size_fit(subject, snapshot, &helm.files, |then| user_values(then, helm)), ..mismatch }
+fn with_past(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild, mismatch: Mismatch) -> Mismatch {
+    let past = Past::of(subject, snapshot, Compared::files(&helm.files), |then| user_values(then, helm));
+    Mismatch { past, ..mismatch }
 }
 
 /// Names only fields, because their values may be secret.

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::past::Past;
+use super::rival::Rivalry;
 use crate::manifest::gotmpl::PLACEHOLDER;
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::json::{self, differences, leaves};
@@ -31,28 +33,7 @@ pub(crate) struct Mismatch {
     pub live: BTreeMap<String, String>,
     /// The source's values that the cluster does not have.
     pub source: BTreeMap<String, String>,
-    pub sizes: SizeFit,
-}
-
-/// How a source compares with the replicas and resources of the installed release. See `sizes.rs`.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub(crate) enum SizeFit {
-    /// It has them, or recently had them. Every revision of the release contradicts it in these fields.
-    Installed { contradicted: BTreeSet<String> },
-    /// No recent version of it has had those of any revision.
-    Never,
-    #[default]
-    Unknown,
-}
-
-/// What speaks against the only source with the installed sizes. The stronger rival comes first.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rivalry {
-    Uncontradicted,
-    /// By this live value, whose change may wait for a deploy.
-    ContradictedOnce {
-        live: String,
-    },
+    pub past: Past,
 }
 
 impl Mismatch {
@@ -71,17 +52,17 @@ impl Mismatch {
             source.remove(field);
             live.remove(field);
         }
-        Self { live, source, sizes: SizeFit::Unknown }
+        Self { live, source, past: Past::default() }
     }
 
     /// Allows for the defaults that the API server adds, and for the zero values that it drops.
     pub(crate) fn of_workload(rendered: &Value, workload: &Value) -> Self {
-        let Self { mut live, mut source, sizes } = Self::between(rendered, workload);
+        let Self { mut live, mut source, past } = Self::between(rendered, workload);
         live.retain(|field, _| source.contains_key(field) || NEVER_DEFAULTED.iter().any(|part| field.contains(part)));
         // The tools that deploy it add these.
         live.retain(|field, _| source.contains_key(field) || !field.starts_with("metadata.") || !field.contains('/'));
         source.retain(|field, value| live.contains_key(field) || !["false", "0", ""].contains(&value.as_str()));
-        Self { live, source, sizes }
+        Self { live, source, past }
     }
 
     /// Adds the mismatch of another object.
@@ -114,26 +95,22 @@ impl Mismatch {
         let only_own = &self.fields() - &other.fields();
         let only_others = &other.fields() - &self.fields();
         let is_outweighed = !other.corrects(self) || 2 * other.corrections(self) < self.corrections(other);
-        is_outweighed && 2 * only_own.len() < only_others.len() && !self.lacks_sizes_of(other)
+        is_outweighed && 2 * only_own.len() < only_others.len() && !self.is_tied_with(other)
     }
 
     /// Whether `other`, which the user has declared, fits the cluster worse. That takes less than to choose a source.
     pub(crate) fn refutes(&self, other: &Self) -> bool {
-        self.rules_out(other) || self.corrects(other) && !other.corrects(self) && !self.lacks_sizes_of(other)
+        let fits_better = self.rules_out(other) || self.corrects(other) && !other.corrects(self);
+        fits_better && !self.leaves_room_for(other)
     }
 
-    fn lacks_sizes_of(&self, other: &Self) -> bool {
-        self.size_rivalry(other) == Some(Rivalry::Uncontradicted)
+    fn is_tied_with(&self, other: &Self) -> bool {
+        Rivalry::between(self, other) == Some(Rivalry::Undecided)
     }
 
-    /// `None` unless only `other` has the installed sizes. A fact that contradicts both sources does not count.
-    pub(super) fn size_rivalry(&self, other: &Self) -> Option<Rivalry> {
-        let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&self.sizes, &other.sizes) else { return None };
-        match contradicted.iter().filter(|field| !self.source.contains_key(*field)).collect::<Vec<_>>()[..] {
-            [] => Some(Rivalry::Uncontradicted),
-            [field] => Some(Rivalry::ContradictedOnce { live: other.live.get(field).cloned().unwrap_or_default() }),
-            _ => None,
-        }
+    /// Whether the user may name `other`, even if the facts favor this source.
+    pub(crate) fn leaves_room_for(&self, other: &Self) -> bool {
+        Rivalry::between(self, other).is_some_and(Rivalry::may_be_declared)
     }
 
     /// Whether this source has the live value of a field for which `other` has another.
@@ -217,7 +194,7 @@ pub(crate) fn rule_out<T>(candidates: &mut Vec<T>, mismatch: impl Fn(&T) -> Mism
 }
 
 pub(crate) fn is_volatile(path: &[Segment]) -> bool {
-    is_resource(path) || mentions(path, &["image", "version", "replica", "checksum", "helm.sh/chart"])
+    is_size(path) || mentions(path, &["image", "version", "checksum", "helm.sh/chart"])
 }
 
 pub(crate) fn is_size(path: &[Segment]) -> bool {

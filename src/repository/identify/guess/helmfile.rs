@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use super::candidates::select_among;
 use super::declaration_check::{Finding, contradiction, mismatch_of};
 use super::deployed::lasting_mismatch;
+use super::past::{Compared, Past};
 use super::release::{installed_values, prefer_identical};
-use super::sizes::{is_settled_by_name, size_fit};
+use super::rival::Rivalry;
 use crate::repository::Naming;
 use crate::repository::discovery::helmfile::Release;
 use crate::repository::discovery::subject::Subject;
@@ -148,11 +149,10 @@ fn select_environment<'a>(
 
     let first = candidates[0].release;
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
-    let sized = all.iter().find(|other| candidates.iter().all(|one| is_size_rival(one, other)));
-    let sized = sized.filter(|_| !naming.names_source()).map(|other| other.release.label());
-    let doubts = Doubts::default()
-        .with(has_drifted.then(|| drift(first)))
-        .with(sized.map(|other| Doubt::SizesOfOtherSource { other }));
+    let mut doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
+    if !naming.names_source() {
+        weigh_rivals(&mut candidates, &all, &mut doubts);
+    }
     doubts.check(Basis::of(naming, false), subject.workload, &first.label())?;
 
     let mut twins =
@@ -216,8 +216,9 @@ fn compare<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming, re
     let mismatch = lasting_mismatch(subject, snapshot, &files, |then| {
         Some(Mismatch::between(&release.values(then).merged, installed.config))
     });
-    let sizes = size_fit(subject, snapshot, &files, |then| release.values(then).merged);
-    let mismatch = Mismatch { sizes, ..mismatch.unwrap_or_default() };
+    let source = Compared { name: &release.environment.name, files: &files, last_file: release.values_files().last() };
+    let past = Past::of(subject, snapshot, source, |then| release.values(then).merged);
+    let mismatch = Mismatch { past, ..mismatch.unwrap_or_default() };
 
     let is_declared = naming.declared_environment() == Some(&release.environment.name);
     let may_lack_values =
@@ -248,13 +249,26 @@ fn names(candidates: &[Candidate<'_>]) -> Vec<String> {
 
 /// An environment that rules out all of the `chosen` ones.
 fn rival_of<'c, 'a>(chosen: &[Candidate<'a>], all: &'c [Candidate<'a>]) -> Option<&'c Candidate<'a>> {
-    all.iter().find(|other| other.is_known && chosen.iter().all(|one| other.mismatch.rules_out(&one.mismatch)))
+    let mut known = all.iter().filter(|other| other.is_known);
+    known.find(|Candidate { mismatch: other, .. }| {
+        chosen.iter().all(|one| other.rules_out(&one.mismatch) && !other.leaves_room_for(&one.mismatch))
+    })
 }
 
-fn is_size_rival(chosen: &Candidate<'_>, other: &Candidate<'_>) -> bool {
-    let rivalry = chosen.mismatch.size_rivalry(&other.mismatch);
-    rivalry
-        .is_some_and(|one| !is_settled_by_name(&one, &chosen.release.environment.name, &other.release.environment.name))
+/// An environment that rivals all of the `chosen` ones joins them, or else raises a doubt.
+fn weigh_rivals<'a>(chosen: &mut Vec<Candidate<'a>>, all: &[Candidate<'a>], doubts: &mut Doubts) {
+    let others = all.iter().filter(|other| !chosen.iter().any(|one| std::ptr::eq(one.release, other.release)));
+
+    let mut undecided = Vec::new();
+    for other in others {
+        let each = chosen.iter().map(|one| Rivalry::between(&one.mismatch, &other.mismatch));
+        let Some(weakest) = each.collect::<Option<Vec<_>>>().into_iter().flatten().max() else { continue };
+        match weakest.doubt(other.release.label()) {
+            Some(doubt) => doubts.add(doubt),
+            None => undecided.push(other.clone()),
+        }
+    }
+    chosen.extend(undecided);
 }
 
 fn drift(release: &Release) -> Doubt {

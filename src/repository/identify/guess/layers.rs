@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
 use super::release::{InstalledValues, former_versions, installed_values, prefer_identical};
-use super::sizes::size_rival;
+use super::rival::strongest_rival;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, ancestors, folder};
@@ -43,7 +43,7 @@ pub(crate) fn only_layers(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<
     let lacks_layer = installed.other_layer(&values).is_some()
         || former.iter().any(|version| installed.is_supplier(&version.values, &missing));
     let fits_now = own_files.contains(&layers.last()?.as_str());
-    let has_rival = size_rival(subject, installed, &layers).is_some();
+    let has_rival = strongest_rival(subject, installed, &layers).is_some();
     (fits_now && !lacks_layer && !has_rival).then_some(layers)
 }
 

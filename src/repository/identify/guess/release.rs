@@ -15,7 +15,7 @@
 //!   the names of the releases in all namespaces, or else in the command's.
 //! - A file that is identical but for the goal wins, unless another one fits an earlier revision of the release.
 //! - A file also counts as it was in a recent commit, because its change may still wait for a deploy. Beside a file
-//!   that has or had the installed sizes (see `sizes.rs`), that version needs the sizes of some revision.
+//!   that has or had the installed sizes (see `past.rs`), that version needs the sizes of some revision.
 //! - A release without values needs an empty file that is named after it, such as `kong.yaml` or `kong/values.yaml`.
 
 use std::cmp::Reverse;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::facts::{contradictions, is_resource, is_volatile};
-use super::sizes::{has_sizes, has_sizes_of_a_revision};
+use super::past::{has_sizes, has_sizes_of_a_revision};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::gotmpl;
 use crate::manifest::path::{Segment, is_well_formed, json_documents};

@@ -1,0 +1,191 @@
+//! How a source compares with each revision of a Helm release, in the versions that may have been deployed then.
+//! `rival.rs` draws the conclusions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::facts::{Mismatch, is_size, is_volatile};
+use super::release::{InstalledValues, installed_values};
+use crate::manifest::path::dotted;
+use crate::repository::discovery::history::DeployHistory;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::files::{Edits, Snapshot};
+use crate::repository::json::{self, differences, leaves};
+
+/// A source of Helm values.
+#[derive(Clone, Copy)]
+pub(super) struct Compared<'a> {
+    /// Its last values file, or its helmfile environment.
+    pub name: &'a str,
+    pub files: &'a [String],
+    pub last_file: Option<&'a str>,
+}
+
+/// It is empty if the release cannot be read. Not `Debug`, because the values may be secret.
+#[derive(Clone, Default)]
+pub(crate) struct Past {
+    pub(super) name: String,
+    pub(super) sizes: SizeFit,
+    /// From the installed values, as the source is now.
+    pub(super) gap: Gap,
+    /// The installed revision, and then the earlier ones.
+    pub(super) revisions: Vec<AtRevision>,
+}
+
+/// How a source compares with the replicas and resources of the installed release, which are its **sizes**.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(super) enum SizeFit {
+    /// It has them, or recently had them. Every revision of the release contradicts it in these fields.
+    Installed { contradicted: BTreeSet<String> },
+    /// No recent version of it has had those of any revision.
+    Never,
+    #[default]
+    Unknown,
+}
+
+/// The fields in which two sets of values differ.
+pub(super) type Gap = BTreeSet<Field>;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Field {
+    Fact(String),
+    Size(String),
+    /// Any other volatile field, such as an image tag.
+    Version(String),
+}
+
+#[derive(Clone)]
+pub(super) struct AtRevision {
+    pub number: u64,
+    pub is_rollback: bool,
+    /// What the release has changed since.
+    pub change: Gap,
+    /// The facts of that change. The revision is the source.
+    pub changed_facts: Mismatch,
+    /// From the revision's values, for each version of the source since its deploy.
+    pub gaps_since: Vec<Gap>,
+    /// The same, with the versions from shortly before, which a slow pipeline may have deployed.
+    pub deployable_gaps: Vec<Gap>,
+    /// Git has every version since the deploy.
+    pub is_whole: bool,
+    /// The source's last file is newer than the revision.
+    pub is_added_later: bool,
+}
+
+impl<'a> Compared<'a> {
+    /// The values files of a plain Helm release.
+    pub(super) fn files(files: &'a [String]) -> Self {
+        let last_file = files.last().map(String::as_str);
+        Self { name: last_file.unwrap_or_default(), files, last_file }
+    }
+}
+
+impl Field {
+    pub(super) const fn is_fact(&self) -> bool {
+        matches!(self, Self::Fact(_))
+    }
+
+    pub(super) const fn is_size(&self) -> bool {
+        matches!(self, Self::Size(_))
+    }
+}
+
+/// The values of a source in each version that is asked for. Many revisions of a release share a version.
+struct Versions<'a, F> {
+    snapshot: Snapshot<'a>,
+    values_in: F,
+    known: BTreeMap<Edits, Value>,
+}
+
+impl<F: Fn(Snapshot<'_>) -> Value> Versions<'_, F> {
+    fn values(&mut self, edits: &Edits) -> &Value {
+        let then = Snapshot { edits, ..self.snapshot };
+        self.known.entry(edits.clone()).or_insert_with(|| (self.values_in)(then))
+    }
+
+    fn gaps(&mut self, versions: &[Edits], config: &Value) -> Vec<Gap> {
+        versions.iter().map(|edits| gap(self.values(edits), config)).collect()
+    }
+}
+
+impl Past {
+    /// `values_in` is asked for each version of the source's files.
+    pub(super) fn of(
+        subject: Subject<'_>,
+        snapshot: Snapshot<'_>,
+        source: Compared<'_>,
+        values_in: impl Fn(Snapshot<'_>) -> Value,
+    ) -> Self {
+        let Some((installed, release)) = installed_values(subject, snapshot).zip(subject.live.release.as_ref()) else {
+            return Self::default();
+        };
+        let history = DeployHistory::of(subject);
+        let mut versions = Versions { snapshot, values_in, known: BTreeMap::new() };
+
+        let mut revisions = Vec::new();
+        for revision in std::iter::once(release).chain(installed.earlier) {
+            let config = &revision["config"];
+            let deployed_at = json::string(&revision["deployedAt"]).parse().unwrap_or(Timestamp::MIN);
+            let then = history.of_deploy_at(deployed_at);
+            let deployable = [vec![snapshot.edits.clone()], then.deployable(source.files)].concat();
+
+            revisions.push(AtRevision {
+                number: revision["revision"].as_u64().unwrap_or_default(),
+                is_rollback: revision["isRollback"] == true,
+                change: gap(config, installed.config),
+                changed_facts: Mismatch::between(config, installed.config),
+                gaps_since: versions.gaps(&then.since_deploy(source.files), config),
+                deployable_gaps: versions.gaps(&deployable, config),
+                is_whole: history.branch.has_all_changes(source.files, deployed_at),
+                is_added_later: source.last_file.is_some_and(|file| history.branch.is_added_after(file, deployed_at)),
+            });
+        }
+
+        let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();
+        let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
+        let gap = gap(&recent[0], installed.config);
+        Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions }
+    }
+}
+
+fn gap(values: &Value, config: &Value) -> Gap {
+    let facts = Mismatch::between(values, config);
+    let mut gap = facts.fields().into_iter().cloned().map(Field::Fact).collect::<Gap>();
+
+    let volatile = differences(values, config).into_iter().filter(|path| is_volatile(path));
+    for path in volatile.filter(|path| !json::is_same(json::get(values, path), json::get(config, path))) {
+        gap.insert(if is_size(&path) { Field::Size(dotted(&path)) } else { Field::Version(dotted(&path)) });
+    }
+    gap
+}
+
+/// Whether `values` have the replicas and resources of `config`.
+pub(super) fn has_sizes(values: &Value, config: &Value) -> bool {
+    !gap(values, config).iter().any(Field::is_size)
+}
+
+pub(super) fn has_sizes_of_a_revision(installed: InstalledValues<'_>, values: &Value) -> bool {
+    installed.revisions().any(|config| has_sizes(values, config))
+}
+
+fn size_fit(installed: InstalledValues<'_>, versions: &[Value]) -> SizeFit {
+    let mut fit = SizeFit::Never;
+    for values in versions {
+        let has_any_size = leaves(values).keys().any(|path| is_size(path));
+        if has_any_size && has_sizes(values, installed.config) {
+            return SizeFit::Installed { contradicted: always_contradicted(installed, values) };
+        }
+        if has_sizes_of_a_revision(installed, values) {
+            fit = SizeFit::Unknown;
+        }
+    }
+    fit
+}
+
+/// The fields of `values` that every revision of the release contradicts.
+fn always_contradicted(installed: InstalledValues<'_>, values: &Value) -> BTreeSet<String> {
+    let each = installed.revisions().map(|config| Mismatch::between(values, config).contradicted().cloned().collect());
+    each.reduce(|all: BTreeSet<_>, one| &all & &one).unwrap_or_default()
+}
