@@ -126,13 +126,20 @@ pub(crate) fn helmfile_values_files(
     all
 }
 
-/// For an overlay that kapr has found without its owner, if naming it would remove every doubt.
+/// For a source that kapr has found without its owner, if a declaration would remove every doubt.
 fn confirming_question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Option<Question> {
     let guessed = select(sought, snapshot, naming)
         .ok()
         .filter(|source| source.basis == Basis::Guess && !source.doubts.is_empty())?;
-    let path = guessed.pipeline.root.label();
 
+    if guessed.doubts.only(|doubt| !doubt.is_about_rival()).is_empty() {
+        return match guessed.resolved.leaf.helmfile() {
+            Some(_) => Some(Question::Environment { choices: Vec::new() }),
+            None => release_question(sought, snapshot),
+        };
+    }
+
+    let path = guessed.pipeline.root.label();
     let with_flag = Naming { file: Some(path.clone()), ..naming.clone() };
     let named = select(sought, snapshot, &with_flag).ok()?;
     let is_overlay = matches!(named.resolved.leaf, Build::Manifests(_));

@@ -11,6 +11,7 @@ mod custom_resources;
 mod declarations;
 mod deployed;
 mod downloads;
+mod followed;
 mod followers;
 mod generators;
 mod helm;

@@ -10,7 +10,7 @@ fn other_environment() -> String {
     INSTALLED.replace("replicas: 2", "replicas: 9")
 }
 
-fn declare(tree: &mut WorkTree, file: &str) {
+pub(super) fn declare(tree: &mut WorkTree, file: &str) {
     let release = DeclaredRelease { name: None, chart: None, values_files: vec![file.to_owned()] };
     tree.options.naming.declaration = Some(Declaration::Release(release));
 }

@@ -1,0 +1,235 @@
+//! The earlier revisions of a release show whether it follows the file that fits it today.
+
+use rstest::rstest;
+
+use super::deployed::{INSTALLED, LONG_BEFORE, commit, git, release, suggested_files};
+use super::sizes::declare;
+use super::*;
+
+/// What happens to a release that was installed from `eu.yaml`. The steps are two days apart.
+#[derive(Clone, Copy)]
+enum Step {
+    /// A commit replaces this text in `eu.yaml`.
+    Own(Edit),
+    /// The same in `us.yaml`.
+    Other(Edit),
+    /// `helm upgrade -f`.
+    Deploy(&'static str),
+    /// `helm upgrade --reuse-values --set`.
+    Set(Edit),
+    Rollback,
+    /// A commit that changes neither file.
+    Unrelated,
+    /// The clone has only the last commit.
+    Shallow,
+}
+
+#[derive(Clone, Copy)]
+struct Edit {
+    old: &'static str,
+    new: &'static str,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Verified(String),
+    Doubted(String),
+    Asked,
+}
+
+use Step::{Deploy, Other, Own, Rollback, Set, Shallow, Unrelated};
+
+const ADD: Edit = Edit { old: "replicas", new: "cache: true\nreplicas" };
+const REMOVE: Edit = Edit { old: "cache: true\n", new: "" };
+const CHANGE: Edit = Edit { old: "www", new: "shop" };
+const NAME_OWN: Edit = Edit { old: "www", new: "eu" };
+const NAME_OTHER: Edit = Edit { old: "www", new: "us" };
+const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
+const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
+const DEPLOY: Step = Deploy("eu.yaml");
+
+fn verified(environment: &str) -> Outcome {
+    Outcome::Verified(environment.to_owned())
+}
+
+fn doubted(environment: &str) -> Outcome {
+    Outcome::Doubted(environment.to_owned())
+}
+
+/// Both files start with the same values. Each `Deploy` reads the files as the steps before it have left them.
+fn play(tree: &mut WorkTree, steps: &[Step]) {
+    let mut texts = BTreeMap::from([("eu.yaml", INSTALLED.to_owned()), ("us.yaml", INSTALLED.to_owned())]);
+    let mut deployed = Vec::<String>::new();
+    let mut revisions = Vec::new();
+
+    for (index, step) in steps.iter().enumerate() {
+        let date = format!("2026-03-{:02}T12:00:00Z", 2 * index + 1);
+        let values = match *step {
+            Own(edit) | Other(edit) => {
+                let file = if matches!(step, Own(_)) { "eu.yaml" } else { "us.yaml" };
+                texts.insert(file, texts[file].replace(edit.old, edit.new));
+                commit(tree, &date, file, &texts[file]);
+                continue;
+            }
+            Unrelated => {
+                commit(tree, &date, "README.md", &date);
+                continue;
+            }
+            Shallow => {
+                git(tree, &date, &["fetch", "--quiet", "--depth=1", "--update-shallow", "."]);
+                continue;
+            }
+            Deploy(file) => texts[file].clone(),
+            Set(edit) => deployed.last().unwrap().replace(edit.old, edit.new),
+            Rollback => deployed[deployed.len() - 2].clone(),
+        };
+
+        let config = json_documents(&values).remove(0);
+        deployed.push(values);
+        let is_rollback = matches!(step, Rollback);
+        revisions.insert(
+            0,
+            json!({"config": config, "revision": deployed.len(), "deployedAt": date, "isRollback": is_rollback}),
+        );
+    }
+
+    let release = tree.live.release.as_mut().unwrap();
+    for (key, value) in revisions.remove(0).as_object().unwrap() {
+        release[key] = value.clone();
+    }
+    release["earlier"] = revisions.into();
+}
+
+fn plain_helm(steps: &[Step]) -> WorkTree {
+    let mut tree = release(INSTALLED);
+    play(&mut tree, steps);
+    tree
+}
+
+fn helmfile(steps: &[Step]) -> WorkTree {
+    let helmfile = "environments: {eu: {}, us: {}}\n---\n\
+        releases:\n- {name: web, namespace: shop, chart: ./chart, values: ['{{ .Environment.Name }}.yaml']}\n";
+    let mut tree =
+        helm::installed(&[("helmfile.yaml.gotmpl", helmfile), ("us.yaml", INSTALLED)], INSTALLED).without_tools();
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
+    play(&mut tree, steps);
+    tree
+}
+
+fn outcome(tree: &WorkTree) -> Outcome {
+    let source = match tree.identify() {
+        Ok(source) => source,
+        Err(PlacementError::Ambiguous { .. }) => return Outcome::Asked,
+        Err(other) => panic!("{other}"),
+    };
+
+    let label = source.pipeline.label();
+    let mut words = label.split(|next: char| !next.is_alphanumeric());
+    let environment = words.find(|word| ["eu", "us", "qa"].contains(word)).unwrap();
+    let doubts = source.doubts.only(|doubt| !doubt.is_about_rendering());
+    if doubts.is_empty() { verified(environment) } else { doubted(environment) }
+}
+
+/// `us.yaml` fits the release better than its source does.
+#[rstest]
+#[case::a_new_setting_is_rolled_back(&[DEPLOY, Own(ADD), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_changed_setting_is_rolled_back(&[DEPLOY, Own(CHANGE), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_resize_is_rolled_back_too(&[DEPLOY, Own(NAME_OWN), Own(SCALE), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_commit_after_a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Own(CHANGE)], Outcome::Asked)]
+#[case::a_tag_after_a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Set(TAG)], Outcome::Asked)]
+#[case::a_hotfix_changes_a_setting(&[Other(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
+#[case::a_hotfix_adds_a_setting(&[Other(ADD), DEPLOY, Set(ADD)], Outcome::Asked)]
+#[case::a_promoted_tag_after_a_hotfix(&[Other(CHANGE), DEPLOY, Set(CHANGE), Other(TAG), Set(TAG)], Outcome::Asked)]
+#[case::reused_values(&[DEPLOY, Own(ADD), Set(TAG)], doubted("us"))]
+#[case::only_the_other_is_reverted(&[DEPLOY, Own(ADD), Other(ADD), DEPLOY, Other(REMOVE), Rollback], doubted("us"))]
+#[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
+#[case::a_hotfix_in_a_shallow_clone(&[Other(CHANGE), DEPLOY, Set(CHANGE), Unrelated, Shallow], doubted("us"))]
+#[case::an_undeployed_setting_in_a_shallow_clone(&[DEPLOY, Own(ADD), Shallow], doubted("us"))]
+#[case::an_undeployed_change_in_a_shallow_clone(&[DEPLOY, Own(CHANGE), Shallow], doubted("us"))]
+fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Outcome) {
+    assert_eq!(outcome(&plain_helm(steps)), want);
+    assert_eq!(outcome(&helmfile(steps)), want);
+}
+
+/// `us.yaml` has, or has had, the values of a revision. In the doubted cases, kapr sees the same as in a case above.
+#[rstest]
+#[case::a_changed_setting(&[DEPLOY, Own(CHANGE), DEPLOY], verified("eu"))]
+#[case::a_new_setting(&[DEPLOY, Own(ADD), DEPLOY], verified("eu"))]
+#[case::further_deploys(&[DEPLOY, Own(ADD), DEPLOY, DEPLOY, Set(TAG)], verified("eu"))]
+#[case::a_new_tag(&[DEPLOY, Other(ADD), Own(TAG), DEPLOY], verified("eu"))]
+#[case::a_deployed_revert(&[DEPLOY, Own(ADD), Other(ADD), DEPLOY, Own(REMOVE), DEPLOY], verified("eu"))]
+#[case::a_reverted_rollback(&[Other(CHANGE), DEPLOY, Own(ADD), DEPLOY, Rollback, Own(REMOVE)], verified("eu"))]
+#[case::a_change_after_a_mix_up(&[Other(CHANGE), Deploy("us.yaml"), DEPLOY, Own(ADD), DEPLOY], verified("eu"))]
+#[case::a_mix_up_and_its_own_name(&[Own(NAME_OWN), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
+#[case::a_mix_up_and_the_other_name(&[Other(NAME_OTHER), Other(SCALE), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
+#[case::its_name_in_a_shallow_clone(&[DEPLOY, Own(NAME_OWN), DEPLOY, Shallow], verified("eu"))]
+#[case::a_shallow_clone_from_before_the_deploy(&[Other(ADD), DEPLOY, Shallow], verified("eu"))]
+#[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Other(NAME_OTHER), Shallow], verified("eu"))]
+#[case::other_sizes_in_a_shallow_clone(&[Other(SCALE), DEPLOY, Other(ADD), Shallow], verified("eu"))]
+#[case::an_unchanged_deploy(&[DEPLOY, Other(ADD), DEPLOY], doubted("eu"))]
+#[case::a_shallow_clone(&[DEPLOY, Own(CHANGE), DEPLOY, Shallow], doubted("eu"))]
+fn the_source_is_not_refused(#[case] steps: &[Step], #[case] want: Outcome) {
+    assert_eq!(outcome(&plain_helm(steps)), want);
+    assert_eq!(outcome(&helmfile(steps)), want);
+}
+
+#[rstest]
+#[case::a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback])]
+#[case::a_hotfix(&[Other(CHANGE), DEPLOY, Set(CHANGE)])]
+#[case::reused_values(&[DEPLOY, Own(ADD), Set(TAG)])]
+fn the_source_can_be_declared(#[case] steps: &[Step]) {
+    let mut tree = plain_helm(steps);
+    declare(&mut tree, "eu.yaml");
+    assert_eq!(tree.identify().unwrap().pipeline.label(), "eu.yaml");
+
+    let mut tree = helmfile(steps);
+    tree.options.naming.declaration = Some(Declaration::Environment("eu".to_owned()));
+    assert!(matches!(outcome(&tree), Outcome::Verified(name) | Outcome::Doubted(name) if name == "eu"));
+}
+
+/// The deploy of March 5 may have moved the release to a new file. A file from after it may be a copy of a hotfix.
+#[rstest]
+#[case::before_the_deploy("2026-03-04T12:00:00Z", verified("qa"))]
+#[case::after_the_deploy("2026-03-06T12:00:00Z", Outcome::Asked)]
+fn a_release_may_move_to_a_new_file(#[case] date: &str, #[case] want: Outcome) {
+    let mut tree = plain_helm(&[DEPLOY, Unrelated, Set(CHANGE)]);
+    commit(&mut tree, date, "qa.yaml", &INSTALLED.replace(CHANGE.old, CHANGE.new));
+    assert_eq!(outcome(&tree), want);
+}
+
+#[test]
+fn a_file_that_the_release_has_left_behind_cannot_be_declared() {
+    let steps = [DEPLOY, Own(CHANGE), DEPLOY];
+
+    let mut tree = plain_helm(&steps);
+    declare(&mut tree, "us.yaml");
+    assert!(matches!(tree.identify(), Err(PlacementError::OtherEnvironment { .. })));
+
+    let mut tree = helmfile(&steps);
+    tree.options.naming.declaration = Some(Declaration::Environment("us".to_owned()));
+    assert!(matches!(tree.identify(), Err(PlacementError::OtherEnvironment { .. })));
+}
+
+#[test]
+fn another_environment_is_not_suggested_after_a_rollback() {
+    let steps = [DEPLOY, Own(ADD), DEPLOY, Rollback];
+    assert_eq!(suggested_files(&plain_helm(&steps)), [""; 0]);
+    assert_eq!(helmfile(&steps).advice().question, Some(Question::Environment { choices: Vec::new() }));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn strict_asks_for_the_declaration_that_ends_a_doubt() {
+    let mut tree = helm::installed(&[("us.yaml", INSTALLED)], INSTALLED);
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
+    play(&mut tree, &[DEPLOY, Other(ADD), DEPLOY]);
+    tree.options.strict = true;
+
+    assert!(matches!(tree.place(), Err(PlacementError::Unverified { .. })));
+    assert_eq!(suggested_files(&tree), [""; 0]);
+
+    declare(&mut tree, "eu.yaml");
+    assert_eq!(tree.place().unwrap().unverified(), None);
+}
