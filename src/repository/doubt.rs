@@ -73,7 +73,7 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
-    /// `other` is one change away from the installed values, and that change may wait for its deploy.
+    /// `other` is one commit away from the installed values, and that commit may wait for its deploy.
     HistoryIncomplete {
         other: String,
     },
@@ -226,7 +226,10 @@ impl fmt::Display for Doubt {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
             }
             Self::HistoryIncomplete { other } => {
-                write!(f, "the git history is too short to rule out {other} as this cluster's source")
+                write!(
+                    f,
+                    "kapr could not read every commit to {other} since the deploy, so it may be this cluster's source"
+                )
             }
             Self::PodLabelsDiffer { origin } => {
                 write!(f, "{origin} renders pod labels that the live workload does not have")

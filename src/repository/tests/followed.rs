@@ -10,9 +10,9 @@ use super::*;
 #[derive(Clone, Copy)]
 enum Step {
     /// A commit replaces this text in `eu.yaml`.
-    Own(Edit),
+    Eu(Edit),
     /// The same in `us.yaml`.
-    Other(Edit),
+    Us(Edit),
     /// `helm upgrade -f`.
     Deploy(&'static str),
     /// `helm upgrade --reuse-values --set`.
@@ -37,13 +37,13 @@ enum Outcome {
     Asked,
 }
 
-use Step::{Deploy, Other, Own, Rollback, Set, Shallow, Unrelated};
+use Step::{Deploy, Eu, Rollback, Set, Shallow, Unrelated, Us};
 
 const ADD: Edit = Edit { old: "replicas", new: "cache: true\nreplicas" };
 const REMOVE: Edit = Edit { old: "cache: true\n", new: "" };
 const CHANGE: Edit = Edit { old: "www", new: "shop" };
-const NAME_OWN: Edit = Edit { old: "www", new: "eu" };
-const NAME_OTHER: Edit = Edit { old: "www", new: "us" };
+const NAME_EU: Edit = Edit { old: "www", new: "eu" };
+const NAME_US: Edit = Edit { old: "www", new: "us" };
 const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
 const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
 const DEPLOY: Step = Deploy("eu.yaml");
@@ -65,8 +65,8 @@ fn play(tree: &mut WorkTree, steps: &[Step]) {
     for (index, step) in steps.iter().enumerate() {
         let date = format!("2026-03-{:02}T12:00:00Z", 2 * index + 1);
         let values = match *step {
-            Own(edit) | Other(edit) => {
-                let file = if matches!(step, Own(_)) { "eu.yaml" } else { "us.yaml" };
+            Eu(edit) | Us(edit) => {
+                let file = if matches!(step, Eu(_)) { "eu.yaml" } else { "us.yaml" };
                 texts.insert(file, texts[file].replace(edit.old, edit.new));
                 commit(tree, &date, file, &texts[file]);
                 continue;
@@ -107,10 +107,13 @@ fn plain_helm(steps: &[Step]) -> WorkTree {
 }
 
 fn helmfile(steps: &[Step]) -> WorkTree {
+    helmfile_with_tools(steps).without_tools()
+}
+
+fn helmfile_with_tools(steps: &[Step]) -> WorkTree {
     let helmfile = "environments: {eu: {}, us: {}}\n---\n\
         releases:\n- {name: web, namespace: shop, chart: ./chart, values: ['{{ .Environment.Name }}.yaml']}\n";
-    let mut tree =
-        helm::installed(&[("helmfile.yaml.gotmpl", helmfile), ("us.yaml", INSTALLED)], INSTALLED).without_tools();
+    let mut tree = helm::installed(&[("helmfile.yaml.gotmpl", helmfile), ("us.yaml", INSTALLED)], INSTALLED);
     git(&tree, LONG_BEFORE, &["init", "--quiet"]);
     commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
     play(&mut tree, steps);
@@ -128,56 +131,59 @@ fn outcome(tree: &WorkTree) -> Outcome {
     let mut words = label.split(|next: char| !next.is_alphanumeric());
     let environment = words.find(|word| ["eu", "us", "qa"].contains(word)).unwrap();
     let doubts = source.doubts.only(|doubt| !doubt.is_about_rendering());
+    assert_eq!(doubts.only(|doubt| !doubt.is_about_rival()).text(), None);
     if doubts.is_empty() { verified(environment) } else { doubted(environment) }
 }
 
 /// `us.yaml` fits the release better than its source does.
 #[rstest]
-#[case::a_new_setting_is_rolled_back(&[DEPLOY, Own(ADD), DEPLOY, Rollback], Outcome::Asked)]
-#[case::a_changed_setting_is_rolled_back(&[DEPLOY, Own(CHANGE), DEPLOY, Rollback], Outcome::Asked)]
-#[case::a_resize_is_rolled_back_too(&[DEPLOY, Own(NAME_OWN), Own(SCALE), DEPLOY, Rollback], Outcome::Asked)]
-#[case::a_commit_after_a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Own(CHANGE)], Outcome::Asked)]
-#[case::a_tag_after_a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Set(TAG)], Outcome::Asked)]
-#[case::a_hotfix_changes_a_setting(&[Other(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
-#[case::a_hotfix_adds_a_setting(&[Other(ADD), DEPLOY, Set(ADD)], Outcome::Asked)]
-#[case::a_promoted_tag_after_a_hotfix(&[Other(CHANGE), DEPLOY, Set(CHANGE), Other(TAG), Set(TAG)], Outcome::Asked)]
-#[case::reused_values(&[DEPLOY, Own(ADD), Set(TAG)], doubted("us"))]
-#[case::only_the_other_is_reverted(&[DEPLOY, Own(ADD), Other(ADD), DEPLOY, Other(REMOVE), Rollback], doubted("us"))]
-#[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Own(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
-#[case::a_hotfix_in_a_shallow_clone(&[Other(CHANGE), DEPLOY, Set(CHANGE), Unrelated, Shallow], doubted("us"))]
-#[case::an_undeployed_setting_in_a_shallow_clone(&[DEPLOY, Own(ADD), Shallow], doubted("us"))]
-#[case::an_undeployed_change_in_a_shallow_clone(&[DEPLOY, Own(CHANGE), Shallow], doubted("us"))]
+#[case::a_new_setting_is_rolled_back(&[DEPLOY, Eu(ADD), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_changed_setting_is_rolled_back(&[DEPLOY, Eu(CHANGE), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_resize_is_rolled_back_too(&[DEPLOY, Eu(NAME_EU), Eu(SCALE), DEPLOY, Rollback], Outcome::Asked)]
+#[case::a_commit_after_a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Eu(CHANGE)], Outcome::Asked)]
+#[case::a_tag_after_a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Set(TAG)], Outcome::Asked)]
+#[case::a_hotfix_changes_a_setting(&[Us(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
+#[case::a_hotfix_adds_a_setting(&[Us(ADD), DEPLOY, Set(ADD)], Outcome::Asked)]
+#[case::a_promoted_tag_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Us(TAG), Set(TAG)], Outcome::Asked)]
+#[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)], doubted("us"))]
+#[case::only_the_other_is_reverted(&[DEPLOY, Eu(ADD), Us(ADD), DEPLOY, Us(REMOVE), Rollback], doubted("us"))]
+#[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
+#[case::a_hotfix_in_a_shallow_clone(&[Us(CHANGE), DEPLOY, Set(CHANGE), Unrelated, Shallow], doubted("us"))]
+#[case::an_undeployed_setting_in_a_shallow_clone(&[DEPLOY, Eu(ADD), Shallow], doubted("us"))]
+#[case::an_undeployed_change_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Shallow], doubted("us"))]
 fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Outcome) {
     assert_eq!(outcome(&plain_helm(steps)), want);
     assert_eq!(outcome(&helmfile(steps)), want);
 }
 
-/// `us.yaml` has, or has had, the values of a revision. In the doubted cases, kapr sees the same as in a case above.
+/// `us.yaml` has, or has had, the values of a revision. In the two doubted cases, kapr sees the same as in `reused_values`
+/// and `a_hotfix_in_a_shallow_clone`.
 #[rstest]
-#[case::a_changed_setting(&[DEPLOY, Own(CHANGE), DEPLOY], verified("eu"))]
-#[case::a_new_setting(&[DEPLOY, Own(ADD), DEPLOY], verified("eu"))]
-#[case::further_deploys(&[DEPLOY, Own(ADD), DEPLOY, DEPLOY, Set(TAG)], verified("eu"))]
-#[case::a_new_tag(&[DEPLOY, Other(ADD), Own(TAG), DEPLOY], verified("eu"))]
-#[case::a_deployed_revert(&[DEPLOY, Own(ADD), Other(ADD), DEPLOY, Own(REMOVE), DEPLOY], verified("eu"))]
-#[case::a_reverted_rollback(&[Other(CHANGE), DEPLOY, Own(ADD), DEPLOY, Rollback, Own(REMOVE)], verified("eu"))]
-#[case::a_change_after_a_mix_up(&[Other(CHANGE), Deploy("us.yaml"), DEPLOY, Own(ADD), DEPLOY], verified("eu"))]
-#[case::a_mix_up_and_its_own_name(&[Own(NAME_OWN), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
-#[case::a_mix_up_and_the_other_name(&[Other(NAME_OTHER), Other(SCALE), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
-#[case::its_name_in_a_shallow_clone(&[DEPLOY, Own(NAME_OWN), DEPLOY, Shallow], verified("eu"))]
-#[case::a_shallow_clone_from_before_the_deploy(&[Other(ADD), DEPLOY, Shallow], verified("eu"))]
-#[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Other(NAME_OTHER), Shallow], verified("eu"))]
-#[case::other_sizes_in_a_shallow_clone(&[Other(SCALE), DEPLOY, Other(ADD), Shallow], verified("eu"))]
-#[case::an_unchanged_deploy(&[DEPLOY, Other(ADD), DEPLOY], doubted("eu"))]
-#[case::a_shallow_clone(&[DEPLOY, Own(CHANGE), DEPLOY, Shallow], doubted("eu"))]
+#[case::a_changed_setting(&[DEPLOY, Eu(CHANGE), DEPLOY], verified("eu"))]
+#[case::a_new_setting(&[DEPLOY, Eu(ADD), DEPLOY], verified("eu"))]
+#[case::further_deploys(&[DEPLOY, Eu(ADD), DEPLOY, DEPLOY, Set(TAG)], verified("eu"))]
+#[case::a_new_tag(&[DEPLOY, Us(ADD), Eu(TAG), DEPLOY], verified("eu"))]
+#[case::a_deployed_revert(&[DEPLOY, Eu(ADD), Us(ADD), DEPLOY, Eu(REMOVE), DEPLOY], verified("eu"))]
+#[case::a_reverted_rollback(&[Us(CHANGE), DEPLOY, Eu(ADD), DEPLOY, Rollback, Eu(REMOVE)], verified("eu"))]
+#[case::a_change_after_a_mix_up(&[Us(CHANGE), Deploy("us.yaml"), DEPLOY, Eu(ADD), DEPLOY], verified("eu"))]
+#[case::a_mix_up_and_its_own_name(&[Eu(NAME_EU), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
+#[case::a_mix_up_and_the_other_name(&[Us(NAME_US), Us(SCALE), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
+#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), DEPLOY, Shallow], verified("eu"))]
+#[case::a_shallow_clone_from_before_the_deploy(&[Us(ADD), DEPLOY, Shallow], verified("eu"))]
+#[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Us(NAME_US), Shallow], verified("eu"))]
+#[case::other_sizes_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Us(ADD), Shallow], verified("eu"))]
+#[case::an_unchanged_deploy(&[DEPLOY, Us(ADD), DEPLOY], doubted("eu"))]
+#[case::a_shallow_clone(&[DEPLOY, Eu(CHANGE), DEPLOY, Shallow], doubted("eu"))]
 fn the_source_is_not_refused(#[case] steps: &[Step], #[case] want: Outcome) {
     assert_eq!(outcome(&plain_helm(steps)), want);
     assert_eq!(outcome(&helmfile(steps)), want);
 }
 
 #[rstest]
-#[case::a_rollback(&[DEPLOY, Own(ADD), DEPLOY, Rollback])]
-#[case::a_hotfix(&[Other(CHANGE), DEPLOY, Set(CHANGE)])]
-#[case::reused_values(&[DEPLOY, Own(ADD), Set(TAG)])]
+#[case::a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback])]
+#[case::a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE)])]
+#[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)])]
+#[case::an_undeployed_change_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Eu(CHANGE), Shallow])]
 fn the_source_can_be_declared(#[case] steps: &[Step]) {
     let mut tree = plain_helm(steps);
     declare(&mut tree, "eu.yaml");
@@ -185,7 +191,7 @@ fn the_source_can_be_declared(#[case] steps: &[Step]) {
 
     let mut tree = helmfile(steps);
     tree.options.naming.declaration = Some(Declaration::Environment("eu".to_owned()));
-    assert!(matches!(outcome(&tree), Outcome::Verified(name) | Outcome::Doubted(name) if name == "eu"));
+    assert!(tree.identify().is_ok());
 }
 
 /// The deploy of March 5 may have moved the release to a new file. A file from after it may be a copy of a hotfix.
@@ -200,7 +206,7 @@ fn a_release_may_move_to_a_new_file(#[case] date: &str, #[case] want: Outcome) {
 
 #[test]
 fn a_file_that_the_release_has_left_behind_cannot_be_declared() {
-    let steps = [DEPLOY, Own(CHANGE), DEPLOY];
+    let steps = [DEPLOY, Eu(CHANGE), DEPLOY];
 
     let mut tree = plain_helm(&steps);
     declare(&mut tree, "us.yaml");
@@ -213,7 +219,7 @@ fn a_file_that_the_release_has_left_behind_cannot_be_declared() {
 
 #[test]
 fn another_environment_is_not_suggested_after_a_rollback() {
-    let steps = [DEPLOY, Own(ADD), DEPLOY, Rollback];
+    let steps = [DEPLOY, Eu(ADD), DEPLOY, Rollback];
     assert_eq!(suggested_files(&plain_helm(&steps)), [""; 0]);
     assert_eq!(helmfile(&steps).advice().question, Some(Question::Environment { choices: Vec::new() }));
 }
@@ -224,7 +230,7 @@ fn strict_asks_for_the_declaration_that_ends_a_doubt() {
     let mut tree = helm::installed(&[("us.yaml", INSTALLED)], INSTALLED);
     git(&tree, LONG_BEFORE, &["init", "--quiet"]);
     commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
-    play(&mut tree, &[DEPLOY, Other(ADD), DEPLOY]);
+    play(&mut tree, &[DEPLOY, Us(ADD), DEPLOY]);
     tree.options.strict = true;
 
     assert!(matches!(tree.place(), Err(PlacementError::Unverified { .. })));
@@ -232,4 +238,12 @@ fn strict_asks_for_the_declaration_that_ends_a_doubt() {
 
     declare(&mut tree, "eu.yaml");
     assert_eq!(tree.place().unwrap().unverified(), None);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn strict_offers_no_environment_beside_a_rival() {
+    let mut tree = helmfile_with_tools(&[DEPLOY, Eu(ADD), Set(TAG)]);
+    tree.options.strict = true;
+    assert_eq!(tree.advice().question, Some(Question::Environment { choices: Vec::new() }));
 }

@@ -77,7 +77,9 @@ fn a_file_that_every_revision_contradicts_is_at_most_a_doubt(#[case] facts: &str
 #[rstest]
 #[case::its_name("eu", false)]
 #[case::its_host("shop.EU-west.example", false)]
+#[case::its_numbered_name("eu1", false)]
 #[case::another_word("queue", true)]
+#[case::a_word_that_starts_alike("euler", true)]
 fn a_fact_that_names_the_environment_outweighs_the_sizes(#[case] site: &str, #[case] is_doubted: bool) {
     let mut tree = release(INSTALLED);
     tree.live.release.as_mut().unwrap()["config"]["site"] = json!(site);

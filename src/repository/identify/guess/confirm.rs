@@ -79,8 +79,7 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
     }
 
     let values = installed.values_of(file);
-    let other = installed.other_layer(&values);
-    if let Some(other) = other.or_else(|| helm.helmfile.is_none().then(|| former_layer(subject, installed, file))?) {
+    if let Some(other) = installed.other_layer(&values).or_else(|| former_layer(subject, installed, helm, file)) {
         return Some(Doubt::OtherLayer { file: file.clone(), other: other.to_owned() });
     }
     let is_weak_guess = explicit.is_none() && installed.agrees_trivially(&values);
@@ -88,8 +87,13 @@ fn values_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming
 }
 
 /// A file near a common `file` that supplied an installed value on top of it, and that has changed since the deploy.
-fn former_layer<'a>(subject: Subject<'a>, installed: InstalledValues<'_>, file: &str) -> Option<&'a str> {
-    if !looks_shared(file) {
+fn former_layer<'a>(
+    subject: Subject<'a>,
+    installed: InstalledValues<'_>,
+    helm: &HelmBuild,
+    file: &str,
+) -> Option<&'a str> {
+    if helm.helmfile.is_some() || !looks_shared(file) {
         return None;
     }
 

@@ -28,7 +28,7 @@ pub(super) struct Compared<'a> {
 pub(crate) struct Past {
     pub(super) name: String,
     pub(super) sizes: SizeFit,
-    /// From the installed values, as the source is now.
+    /// The fields in which the source now differs from the installed values.
     pub(super) gap: Gap,
     /// The installed revision, and then the earlier ones.
     pub(super) revisions: Vec<AtRevision>,
@@ -56,20 +56,28 @@ pub(super) enum Field {
     Version(String),
 }
 
+/// A revision of the release, compared with the installed one.
 #[derive(Clone)]
-pub(super) struct AtRevision {
+pub(super) struct Revision {
     pub number: u64,
+    pub is_installed: bool,
     pub is_rollback: bool,
     /// What the release has changed since.
     pub change: Gap,
-    /// The facts of that change. The revision is the source.
+    /// The facts of that change. Its `source` has the revision's values, and its `live` the installed ones.
     pub changed_facts: Mismatch,
-    /// From the revision's values, for each version of the source since its deploy.
+}
+
+/// A source, compared with one revision.
+#[derive(Clone)]
+pub(super) struct AtRevision {
+    pub revision: Revision,
+    /// How each version of the source since the revision's deploy differs from the revision.
     pub gaps_since: Vec<Gap>,
     /// The same, with the versions from shortly before, which a slow pipeline may have deployed.
     pub deployable_gaps: Vec<Gap>,
     /// Git has every version since the deploy.
-    pub is_whole: bool,
+    pub has_full_history: bool,
     /// The source's last file is newer than the revision.
     pub is_added_later: bool,
 }
@@ -125,20 +133,24 @@ impl Past {
         let mut versions = Versions { snapshot, values_in, known: BTreeMap::new() };
 
         let mut revisions = Vec::new();
-        for revision in std::iter::once(release).chain(installed.earlier) {
-            let config = &revision["config"];
-            let deployed_at = json::string(&revision["deployedAt"]).parse().unwrap_or(Timestamp::MIN);
+        for stored in std::iter::once(release).chain(installed.earlier) {
+            let config = &stored["config"];
+            let deployed_at = json::string(&stored["deployedAt"]).parse().unwrap_or(Timestamp::MIN);
             let then = history.of_deploy_at(deployed_at);
             let deployable = [vec![snapshot.edits.clone()], then.deployable(source.files)].concat();
 
-            revisions.push(AtRevision {
-                number: revision["revision"].as_u64().unwrap_or_default(),
-                is_rollback: revision["isRollback"] == true,
+            let revision = Revision {
+                number: stored["revision"].as_u64().unwrap_or_default(),
+                is_installed: revisions.is_empty(),
+                is_rollback: stored["isRollback"] == true,
                 change: gap(config, installed.config),
                 changed_facts: Mismatch::between(config, installed.config),
+            };
+            revisions.push(AtRevision {
+                revision,
                 gaps_since: versions.gaps(&then.since_deploy(source.files), config),
                 deployable_gaps: versions.gaps(&deployable, config),
-                is_whole: history.branch.has_all_changes(source.files, deployed_at),
+                has_full_history: history.branch.has_all_changes(source.files, deployed_at),
                 is_added_later: source.last_file.is_some_and(|file| history.branch.is_added_after(file, deployed_at)),
             });
         }
@@ -147,6 +159,11 @@ impl Past {
         let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
         let gap = gap(&recent[0], installed.config);
         Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions }
+    }
+
+    /// Whether git has every version of the source since the last deploy.
+    pub(super) fn has_full_history(&self) -> bool {
+        self.revisions.first().is_none_or(|installed| installed.has_full_history)
     }
 }
 
@@ -163,7 +180,8 @@ fn gap(values: &Value, config: &Value) -> Gap {
 
 /// Whether `values` have the replicas and resources of `config`.
 pub(super) fn has_sizes(values: &Value, config: &Value) -> bool {
-    !gap(values, config).iter().any(Field::is_size)
+    let mut sizes = differences(values, config).into_iter().filter(|path| is_size(path));
+    sizes.all(|path| json::is_same(json::get(values, &path), json::get(config, &path)))
 }
 
 pub(super) fn has_sizes_of_a_revision(installed: InstalledValues<'_>, values: &Value) -> bool {

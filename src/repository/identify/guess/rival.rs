@@ -5,20 +5,20 @@
 //!
 //! | the other source | result |
 //! |---|---|
-//! | had the installed values at the last deploy | undecided |
-//! | has had the installed sizes, and the values of a revision that the chosen source never had | undecided |
+//! | has had the installed values since the last deploy, and no longer has them | undecided |
+//! | has matched a revision that the chosen source never has, with the installed sizes | undecided |
 //! | has the installed sizes, which the chosen source never had | undecided |
 //! | has those sizes, but one fact contradicts it | a doubt |
-//! | had the values of an earlier revision in any other way | a doubt |
-//! | is one change away from the installed values, and the clone is too shallow to date that change | a doubt |
+//! | has matched an earlier revision in any other way, or git lacks a part of the history | a doubt |
+//! | only adds settings or differs in one, and git does not show since when | a doubt |
 //!
-//! A revision does not count if the release has since followed a change of the chosen source, or if a fact that tells
-//! the two apart names the environment, like `REGION=eu`.
+//! A revision does not count if the release has since followed a change of the chosen source. Where one contradicted
+//! value could be a hotfix or an undeployed commit, a value that names the environment, like `REGION=eu`, decides.
 
 use std::collections::BTreeSet;
 
 use super::facts::{Mismatch, facts};
-use super::past::{AtRevision, Compared, Field, Gap, Past, SizeFit};
+use super::past::{AtRevision, Compared, Field, Gap, Past, Revision, SizeFit};
 use super::release::{InstalledValues, drop_files_of_other_releases, former_versions};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
@@ -27,10 +27,13 @@ use crate::repository::json::leaves;
 /// What speaks for another source. The stronger rival comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rivalry {
-    /// As much as for the chosen one.
+    /// The evidence is equal, so kapr must ask.
     Undecided,
+    /// It has matched the revision with this number.
     HadRevision(u64),
+    /// Its difference from the release may be a change that waits for its deploy.
     UndatedChange,
+    /// Only it has the installed sizes, but a fact has contradicted it in every revision.
     OnlySizes,
 }
 
@@ -43,11 +46,12 @@ pub(super) struct Rival<'a> {
 impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
-        let pair = Pair { chosen, other, outside: outside_fields(&chosen.past)? };
+        let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
         [pair.by_revisions(), pair.by_undated_change(), pair.by_sizes()].into_iter().flatten().min()
     }
 
-    /// Whether the user may declare the rival, although the facts speak against it.
+    /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
+    /// because a hotfix may have set them.
     pub(super) fn may_be_declared(self) -> bool {
         self != Self::OnlySizes
     }
@@ -65,14 +69,15 @@ impl Rivalry {
 
 /// The fields in which every recent version of a source differs from the installed values. If it is the real source, they
 /// come from outside git.
-fn outside_fields(past: &Past) -> Option<Gap> {
+fn fields_from_outside_git(past: &Past) -> Option<Gap> {
     past.revisions.first()?.deployable_gaps.iter().cloned().reduce(|all, one| &all & &one)
 }
 
 struct Pair<'a> {
     chosen: &'a Mismatch,
     other: &'a Mismatch,
-    outside: Gap,
+    /// What the deploy sets besides the chosen source, such as a tag or a secret.
+    from_outside_git: Gap,
 }
 
 impl Pair<'_> {
@@ -81,21 +86,24 @@ impl Pair<'_> {
 
         let mut found = Vec::new();
         let mut is_rolled_back = false;
-        for (index, (own, others)) in revisions.enumerate() {
-            let change = &own.change - &self.outside;
-            let is_followed = self.has_followed(own, &change);
+        for (at_chosen, at_other) in revisions {
+            let change = &at_chosen.revision.change - &self.from_outside_git;
+            let is_followed = self.has_followed(at_chosen, &change);
 
-            // Anything older is then out of date. But a rollback reads no file, so it only seems to follow one.
+            // Once the release has followed a changed fact of the chosen source, older revisions no longer count. A
+            // rollback proves no such thing, because it reads no file.
             if is_followed && !is_rolled_back && change.iter().any(Field::is_fact) {
                 break;
             }
-            is_rolled_back |= own.is_rollback;
+            is_rolled_back |= at_chosen.revision.is_rollback;
 
-            let is_installed = index == 0;
-            if !is_followed && self.other_has_had(others, is_installed) {
-                let rivalry =
-                    if change.is_empty() { self.unchanged(own, is_installed) } else { self.unexplained(own, &change) };
-                found.extend(rivalry);
+            if is_followed || !self.has_other_matched(at_other) {
+                continue;
+            }
+            if change.is_empty() {
+                found.extend(self.by_equal_revision(&at_chosen.revision));
+            } else {
+                found.extend(self.by_revision_of_other(at_chosen, &change));
             }
         }
         found.into_iter().min()
@@ -103,66 +111,69 @@ impl Pair<'_> {
 
     /// Whether the chosen source has made the release's `change` since a revision, or was created with it. Tags are
     /// promoted between environments, so they count only if no fact has changed.
-    fn has_followed(&self, revision: &AtRevision, change: &Gap) -> bool {
+    fn has_followed(&self, at: &AtRevision, change: &Gap) -> bool {
         let facts = change.iter().filter(|field| field.is_fact()).cloned().collect::<Gap>();
         let deciding = if facts.is_empty() { change } else { &facts };
-        let had_old_values = revision.deployable_gaps.iter().any(|gap| gap.is_disjoint(deciding));
+        let had_old_values = at.deployable_gaps.iter().any(|gap| gap.is_disjoint(deciding));
 
         let is_from_after_deploy = self.chosen.past.revisions.first().is_some_and(|installed| installed.is_added_later);
-        let was_created = revision.is_added_later && !is_from_after_deploy;
+        let was_created = at.is_added_later && !is_from_after_deploy;
         !change.is_empty() && (had_old_values || was_created)
     }
 
     /// Whether the other source has fitted a revision as well as the chosen one fits the installed values.
-    fn other_has_had(&self, revision: &AtRevision, is_installed: bool) -> bool {
+    fn has_other_matched(&self, at: &AtRevision) -> bool {
         // A file from after the deploy is its source only if it has recorded a deploy by hand.
-        if revision.is_added_later {
-            return is_installed && revision.gaps_since.iter().any(Gap::is_empty);
+        if at.is_added_later {
+            return at.revision.is_installed && at.gaps_since.iter().any(Gap::is_empty);
         }
-        revision.gaps_since.iter().any(|gap| gap.is_subset(&self.outside))
+        at.gaps_since.iter().any(|gap| gap.is_subset(&self.from_outside_git))
     }
 
     /// For a revision with the installed values. If the other source still has them, it was an ordinary candidate.
-    fn unchanged(&self, revision: &AtRevision, is_installed: bool) -> Option<Rivalry> {
-        let has_changed = !self.other.past.gap.is_subset(&self.outside);
-        has_changed.then_some(if is_installed { Rivalry::Undecided } else { Rivalry::HadRevision(revision.number) })
-    }
-
-    /// For a revision that only the other source explains. That is a hotfix or a rollback of the other source, or else
-    /// someone has once deployed the wrong file.
-    fn unexplained(&self, revision: &AtRevision, change: &Gap) -> Option<Rivalry> {
-        if self.other_has_had_installed_values() && revision.is_whole {
-            return Some(Rivalry::Undecided);
-        }
-
-        let has_same_sizes = !change.iter().any(Field::is_size);
-        let facts = &revision.changed_facts;
-        if self.names_chosen(facts) || !has_same_sizes && self.names_other(facts) {
-            return None;
-        }
-        Some(if has_same_sizes && revision.is_whole {
+    fn by_equal_revision(&self, revision: &Revision) -> Option<Rivalry> {
+        let has_changed = !self.other.past.gap.is_subset(&self.from_outside_git);
+        has_changed.then_some(if revision.is_installed {
             Rivalry::Undecided
         } else {
             Rivalry::HadRevision(revision.number)
         })
     }
 
-    fn other_has_had_installed_values(&self) -> bool {
-        let mut unchanged = self.other.past.revisions.iter().filter(|one| one.change.is_subset(&self.outside));
-        unchanged.any(|revision| self.other_has_had(revision, false))
+    /// For a revision that only the other source explains. That is a hotfix or a rollback of the other source, or else
+    /// someone has once deployed the wrong file.
+    fn by_revision_of_other(&self, at: &AtRevision, change: &Gap) -> Option<Rivalry> {
+        let mut equal_revisions =
+            self.other.past.revisions.iter().filter(|one| one.revision.change.is_subset(&self.from_outside_git));
+        let explains_both = equal_revisions.any(|one| self.has_other_matched(one));
+        if explains_both && at.has_full_history {
+            return Some(Rivalry::Undecided);
+        }
+
+        let has_same_sizes = !change.iter().any(Field::is_size);
+        let was_other_environment = !has_same_sizes && self.names_other(&at.revision.changed_facts);
+        if was_other_environment || self.names_chosen(&at.revision.changed_facts) {
+            return None;
+        }
+
+        let may_be_hotfix = has_same_sizes && at.has_full_history;
+        Some(if may_be_hotfix { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) })
     }
 
     fn by_undated_change(&self) -> Option<Rivalry> {
-        self.other.past.revisions.first().filter(|installed| !installed.is_whole)?;
+        let is_named = self.names_chosen(self.other) || self.names_other(self.other);
+        if is_named || self.other.past.has_full_history() {
+            return None;
+        }
 
-        let gap = &self.other.past.gap - &self.outside;
+        let gap = &self.other.past.gap - &self.from_outside_git;
         let only_adds =
             gap.iter().all(|field| matches!(field, Field::Fact(name) if !self.other.live.contains_key(name)));
         let has_sizes = matches!(self.other.past.sizes, SizeFit::Installed { .. });
         let has_one_other_fact = has_sizes && gap.len() == 1 && gap.iter().all(Field::is_fact);
 
-        let is_named = self.names_chosen(self.other) || self.names_other(self.other);
-        (!gap.is_empty() && (only_adds || has_one_other_fact) && !is_named).then_some(Rivalry::UndatedChange)
+        let is_one_commit_away = !gap.is_empty() && (only_adds || has_one_other_fact);
+        is_one_commit_away.then_some(Rivalry::UndatedChange)
     }
 
     /// A fact that contradicts both sources does not count.
@@ -176,7 +187,9 @@ impl Pair<'_> {
             [] => Some(Rivalry::Undecided),
             [field] => {
                 let live = self.other.live.get(field).map_or("", String::as_str);
-                (!names(live, &self.chosen.past, &self.other.past)).then_some(Rivalry::OnlySizes)
+                let rivalry =
+                    if self.other.past.has_full_history() { Rivalry::OnlySizes } else { Rivalry::UndatedChange };
+                (!names(live, &self.chosen.past, &self.other.past)).then_some(rivalry)
             }
             _ => None,
         }
@@ -193,10 +206,15 @@ impl Pair<'_> {
     }
 }
 
-/// Whether a value has a word that only the name of `one` has. `prod` also matches `production`.
+/// Whether a value has a word that only the name of `one` has.
 fn names(value: &str, one: &Past, other: &Past) -> bool {
     let own_words = &words(&one.name) - &words(&other.name);
-    words(value).iter().any(|word| own_words.iter().any(|own| word.starts_with(own) || own.starts_with(word)))
+    words(value).iter().any(|word| own_words.iter().any(|own| abbreviates(own, word) || abbreviates(word, own)))
+}
+
+/// `prod` abbreviates `production`, and `us` abbreviates `us1` but not `user`.
+fn abbreviates(short: &str, long: &str) -> bool {
+    long.strip_prefix(short).is_some_and(|rest| short.len() > 2 || rest.chars().all(|next| next.is_ascii_digit()))
 }
 
 fn words(text: &str) -> BTreeSet<String> {
@@ -204,24 +222,26 @@ fn words(text: &str) -> BTreeSet<String> {
     all.filter(|word| word.len() > 1).map(str::to_lowercase).collect()
 }
 
-/// For the `layers` of a plain Helm release: the other last file for which most speaks.
+/// The strongest rival of the last of these values files of a plain Helm release.
 pub(super) fn strongest_rival<'a>(
     subject: Subject<'a>,
     installed: InstalledValues<'a>,
     layers: &'a [String],
 ) -> Option<Rival<'a>> {
     let (last, below) = layers.split_last()?;
-    let own = with_past(subject, installed, layers);
+    let own = compare(subject, installed, layers);
 
     let mut files = similar_files(installed, &own, below);
     let former = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
     files.extend(former.map(|version| version.file));
+
+    // The files of other releases are recognized by their likeness to this one's.
     files.push(last);
     drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
     files.retain(|file| layers.iter().all(|layer| layer != file));
 
     let rivals = files.into_iter().filter_map(|file| {
-        let other = with_past(subject, installed, &[below, &[file.to_owned()]].concat());
+        let other = compare(subject, installed, &[below, &[file.to_owned()]].concat());
         Some(Rival { rivalry: Rivalry::between(&own, &other)?, file })
     });
     rivals.min()
@@ -243,7 +263,7 @@ fn similar_files<'a>(installed: InstalledValues<'a>, own: &Mismatch, below: &[St
     files
 }
 
-fn with_past(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
+fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
     let past = Past::of(subject, installed.snapshot, Compared::files(layers), |snapshot| {
         InstalledValues { snapshot, ..installed }.merged(layers)
     });
