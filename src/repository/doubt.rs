@@ -74,7 +74,7 @@ pub(crate) enum Doubt {
         revision: u64,
     },
     /// `other` is one commit away from the installed values, and that commit may wait for its deploy.
-    HistoryIncomplete {
+    ShallowClone {
         other: String,
     },
     PodLabelsDiffer {
@@ -137,7 +137,7 @@ impl Doubt {
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
             | Self::RevisionOfOtherSource { .. }
-            | Self::HistoryIncomplete { .. }
+            | Self::ShallowClone { .. }
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
@@ -169,10 +169,7 @@ impl Doubt {
 
     /// Whether another values file or helmfile environment may be the source, so that a declaration ends the doubt.
     pub(crate) const fn is_about_rival(&self) -> bool {
-        matches!(
-            self,
-            Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::HistoryIncomplete { .. }
-        )
+        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::ShallowClone { .. })
     }
 
     pub(crate) const fn is_about_rendering(&self) -> bool {
@@ -225,10 +222,10 @@ impl fmt::Display for Doubt {
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
             }
-            Self::HistoryIncomplete { other } => {
+            Self::ShallowClone { other } => {
                 write!(
                     f,
-                    "kapr could not read every commit to {other} since the deploy, so it may be this cluster's source"
+                    "this shallow clone does not show whether {other} had the installed values at the last deploy"
                 )
             }
             Self::PodLabelsDiffer { origin } => {
@@ -358,7 +355,7 @@ mod tests {
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
-    #[case(Doubt::HistoryIncomplete { other: x() }, NEVER)]
+    #[case(Doubt::ShallowClone { other: x() }, NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]

@@ -24,6 +24,7 @@ const MAX_COMMITS: usize = 200;
 /// The options of `git log` that select a kind of change.
 const MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=M"];
 const ADDED: [&str; 2] = ["--find-renames", "--diff-filter=A"];
+const ADDED_OR_RENAMED: [&str; 2] = ["--no-renames", "--diff-filter=A"];
 
 /// The branches that may be deployed, seen from one checkout. Its methods block.
 #[derive(Debug, Default)]
@@ -45,8 +46,12 @@ pub(crate) struct DeployedBranch {
     changes: Memo<Vec<String>, Arc<[Change]>>,
     /// The commits that have added files, and not merely renamed them.
     additions: OnceLock<Vec<Change>>,
-    /// The time of the oldest commit, if the clone is shallow.
-    cut_off_at: OnceLock<Option<Timestamp>>,
+    /// The commits that have added or renamed files.
+    arrivals: OnceLock<Vec<Change>>,
+    is_shallow: OnceLock<bool>,
+    commits_by_time: Memo<Timestamp, Option<String>>,
+    /// For a commit, the names that it has for the files that have been renamed since.
+    former_names: Memo<String, Arc<BTreeMap<String, String>>>,
     /// By `COMMIT:FILE`.
     texts: Memo<String, Arc<str>>,
     checkout_changed_at: Memo<Vec<String>, Option<Timestamp>>,
@@ -121,7 +126,8 @@ impl DeployedBranch {
         let mut revisions = vec![revision.clone()];
         for Change { commit, files, .. } in self.changes_of(files, since).iter().take_while(|change| change.at > since)
         {
-            revision.extend(files.iter().map(|file| (file.clone(), self.text_before(commit, file).to_string())));
+            revision
+                .extend(files.iter().map(|file| (file.clone(), self.text_of(&format!("{commit}^"), file).to_string())));
             revisions.push(revision.clone());
         }
 
@@ -146,20 +152,63 @@ impl DeployedBranch {
         adding.next().is_some_and(|first| first.at > since)
     }
 
-    /// Whether [`Self::revisions`] has every version of the files since then.
-    pub(crate) fn has_all_changes(&self, files: &[String], since: Timestamp) -> bool {
-        let changes = self.changes_of(files, since);
-        let is_truncated = changes.len() == MAX_CHANGES && changes.iter().all(|change| change.at > since);
-        let is_cut_off = self.cut_off_at.get_or_init(|| self.read_cut_off()).is_some_and(|at| at > since);
-        !is_truncated && !is_cut_off
+    /// The files as they were at that time, if [`Self::revisions`] does not reach back to it: they have changed too often,
+    /// or have been added or renamed. A file that did not exist is empty, and a renamed one has both of its names.
+    pub(crate) fn distant_revision(&self, files: &[String], at: Timestamp) -> Option<Edits> {
+        let changes = self.changes_of(files, at);
+        let is_truncated = changes.len() == MAX_CHANGES && changes.iter().all(|change| change.at > at);
+
+        let arrivals = self.arrivals.get_or_init(|| self.log(self.tip.as_deref(), ADDED_OR_RENAMED, &[], MAX_COMMITS));
+        let mut arrived = arrivals.iter().filter(|change| change.at > at).flat_map(|change| &change.files);
+        let has_new_name = arrived.any(|file| files.contains(file));
+        if !is_truncated && !has_new_name {
+            return None;
+        }
+
+        let commit = self.commit_at(at)?;
+        let former_names = if has_new_name { self.former_names(&commit) } else { Arc::default() };
+
+        let mut revision = Edits::new();
+        for file in files {
+            let name = former_names.get(file).unwrap_or(file);
+            let text = self.text_of(&commit, name).to_string();
+            revision.entry(name.clone()).or_insert_with(|| text.clone());
+            revision.insert(file.clone(), text);
+        }
+        Some(revision)
     }
 
-    fn read_cut_off(&self) -> Option<Timestamp> {
-        let tip = self.tip.as_deref()?;
-        git(&self.root, &["rev-parse", "--is-shallow-repository"]).filter(|answer| answer.trim() == "true")?;
+    /// Whether the clone has the commit that was current at that time.
+    pub(crate) fn reaches_back_to(&self, at: Timestamp) -> bool {
+        self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at) || self.commit_at(at).is_some()
+    }
 
-        let arguments = ["log", "--format=%ct", "--no-show-signature", "--first-parent", "--max-parents=0", tip, "--"];
-        Timestamp::from_second(git(&self.root, &arguments)?.trim().parse().ok()?).ok()
+    pub(crate) fn is_shallow(&self) -> bool {
+        let arguments = ["rev-parse", "--is-shallow-repository"];
+        self.tip.is_some()
+            && *self.is_shallow.get_or_init(|| git(&self.root, &arguments).is_some_and(|text| text.trim() == "true"))
+    }
+
+    fn commit_at(&self, at: Timestamp) -> Option<String> {
+        let tip = self.tip.as_deref().filter(|_| at > Timestamp::UNIX_EPOCH)?;
+        self.commits_by_time.get_or_compute(at, || {
+            let limit = format!("--min-age={}", at.as_second());
+            let listed = git(&self.root, &["rev-list", "--max-count=1", "--first-parent", &limit, tip, "--"])?;
+            listed.lines().next().map(str::to_owned)
+        })
+    }
+
+    fn former_names(&self, commit: &str) -> Arc<BTreeMap<String, String>> {
+        self.former_names.get_or_compute(commit.to_owned(), || {
+            let tip = self.tip.as_deref().unwrap_or(commit);
+            let arguments =
+                ["diff-tree", "-r", "-z", "--find-renames", "--diff-filter=R", "--name-status", commit, tip];
+            let listed = git(&self.root, &arguments).unwrap_or_default();
+
+            // Each rename is its score, the old path and the new one.
+            let fields = split_nul(&listed).collect::<Vec<_>>();
+            Arc::new(fields.chunks_exact(3).map(|rename| (rename[2].to_owned(), rename[1].to_owned())).collect())
+        })
     }
 
     /// Most files have not changed lately, which one list of all changes shows.
@@ -184,8 +233,8 @@ impl DeployedBranch {
         self.checkout_changed_at.get_or_compute(files.to_vec(), newest)
     }
 
-    fn text_before(&self, commit: &str, file: &str) -> Arc<str> {
-        let name = format!("{commit}^:{file}");
+    fn text_of(&self, commit: &str, file: &str) -> Arc<str> {
+        let name = format!("{commit}:{file}");
         let read = || git(&self.root, &["cat-file", "--filters", &name]).unwrap_or_default().into();
         self.texts.get_or_compute(name.clone(), read)
     }

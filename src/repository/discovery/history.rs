@@ -23,16 +23,18 @@ pub(crate) struct DeployHistory<'a> {
     deployed_at: Timestamp,
 }
 
+pub(crate) struct VersionsForDeploy {
+    /// Those that were current then, or later.
+    pub since: Vec<Edits>,
+    /// The same, and those from shortly before, which a slow pipeline may have deployed.
+    pub deployable: Vec<Edits>,
+}
+
 impl<'a> DeployHistory<'a> {
     pub(crate) fn of(Subject { catalog, live, .. }: Subject<'a>) -> Self {
         let mut synced = live.owners.iter().map(|owner| catalog.source_resolver.synced_revisions(owner));
         let branch = catalog.files.revisions.deployed_branch(&synced.find(|all| !all.is_empty()).unwrap_or_default());
         Self { files: &catalog.files, branch, deployed_at: live.deployed_at() }
-    }
-
-    /// The same for an earlier deploy.
-    pub(crate) fn of_deploy_at(&self, deployed_at: Timestamp) -> Self {
-        Self { files: self.files, branch: Arc::clone(&self.branch), deployed_at }
     }
 
     /// The files at the tip of the branch. The cluster has no edit of the checked-out branch yet.
@@ -48,6 +50,22 @@ impl<'a> DeployHistory<'a> {
     /// Those that were current at the last deploy, or later.
     pub(crate) fn since_deploy(&self, files: &[String]) -> Vec<Edits> {
         self.branch.revisions(files, self.deployed_at, self.deployed_at)
+    }
+
+    /// The versions of the files for a deploy at that time, which may be an earlier one.
+    pub(crate) fn versions_for(&self, files: &[String], at: Timestamp) -> VersionsForDeploy {
+        let then = Self { files: self.files, branch: Arc::clone(&self.branch), deployed_at: at };
+
+        // No deploy has shown that the release follows a file from after the last one.
+        let mut distant = self.branch.distant_revision(files, at);
+        if let Some(edits) = &mut distant {
+            edits.retain(|file, _| !self.branch.is_added_after(file, self.deployed_at));
+        }
+
+        VersionsForDeploy {
+            since: then.since_deploy(files).into_iter().chain(distant.clone()).collect(),
+            deployable: then.deployable(files).into_iter().chain(distant).collect(),
+        }
     }
 
     /// The values that a file has had since another release was deployed, or else recently.

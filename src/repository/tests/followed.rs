@@ -18,6 +18,10 @@ enum Step {
     /// `helm upgrade --reuse-values --set`.
     Set(Edit),
     Rollback,
+    /// A commit moves both files into a directory.
+    Move,
+    /// Eleven commits change a comment in each file.
+    Churn,
     /// A commit that changes neither file.
     Unrelated,
     /// The clone has only the last commit.
@@ -37,7 +41,7 @@ enum Outcome {
     Asked,
 }
 
-use Step::{Deploy, Eu, Rollback, Set, Shallow, Unrelated, Us};
+use Step::{Churn, Deploy, Eu, Move, Rollback, Set, Shallow, Unrelated, Us};
 
 const ADD: Edit = Edit { old: "replicas", new: "cache: true\nreplicas" };
 const REMOVE: Edit = Edit { old: "cache: true\n", new: "" };
@@ -46,6 +50,7 @@ const NAME_EU: Edit = Edit { old: "www", new: "eu" };
 const NAME_US: Edit = Edit { old: "www", new: "us" };
 const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
 const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
+const HELMFILE: &str = "helmfile.yaml.gotmpl";
 const DEPLOY: Step = Deploy("eu.yaml");
 
 fn verified(environment: &str) -> Outcome {
@@ -59,6 +64,7 @@ fn doubted(environment: &str) -> Outcome {
 /// Both files start with the same values. Each `Deploy` reads the files as the steps before it have left them.
 fn play(tree: &mut WorkTree, steps: &[Step]) {
     let mut texts = BTreeMap::from([("eu.yaml", INSTALLED.to_owned()), ("us.yaml", INSTALLED.to_owned())]);
+    let mut directory = "";
     let mut deployed = Vec::<String>::new();
     let mut revisions = Vec::new();
 
@@ -68,7 +74,16 @@ fn play(tree: &mut WorkTree, steps: &[Step]) {
             Eu(edit) | Us(edit) => {
                 let file = if matches!(step, Eu(_)) { "eu.yaml" } else { "us.yaml" };
                 texts.insert(file, texts[file].replace(edit.old, edit.new));
-                commit(tree, &date, file, &texts[file]);
+                commit(tree, &date, &format!("{directory}{file}"), &texts[file]);
+                continue;
+            }
+            Move => {
+                directory = "values/";
+                move_files(tree, &date, &texts);
+                continue;
+            }
+            Churn => {
+                churn(tree, &date, &texts);
                 continue;
             }
             Unrelated => {
@@ -100,10 +115,33 @@ fn play(tree: &mut WorkTree, steps: &[Step]) {
     release["earlier"] = revisions.into();
 }
 
+fn move_files(tree: &mut WorkTree, date: &str, texts: &BTreeMap<&str, String>) {
+    for (file, text) in texts {
+        tree.names.retain(|name| name != file);
+        std::fs::remove_file(tree.directory.path().join(file)).unwrap();
+        tree.put(&format!("values/{file}"), text);
+    }
+    commit(tree, date, "README.md", date);
+}
+
+fn churn(tree: &mut WorkTree, date: &str, texts: &BTreeMap<&str, String>) {
+    for count in 0..11 {
+        tree.put("us.yaml", &format!("{}# {count}\n", texts["us.yaml"]));
+        commit(tree, date, "eu.yaml", &format!("{}# {count}\n", texts["eu.yaml"]));
+    }
+}
+
 fn plain_helm(steps: &[Step]) -> WorkTree {
     let mut tree = release(INSTALLED);
     play(&mut tree, steps);
     tree
+}
+
+/// Its environments read `eu.yaml` and `us.yaml`. In one of them, it overrides the site.
+fn helmfile_with_site(environment: &str, site: &str) -> String {
+    let text = "environments: {eu: {}, us: {}}\n---\nreleases:\n- name: web\n  namespace: shop\n  chart: ./chart\n  \
+        values:\n  - '{{ .Environment.Name }}.yaml'\n{{- if eq .Environment.Name \"NAME\" }}\n  - site: SITE\n{{- end }}\n";
+    text.replace("NAME", environment).replace("SITE", site)
 }
 
 fn helmfile(steps: &[Step]) -> WorkTree {
@@ -111,9 +149,8 @@ fn helmfile(steps: &[Step]) -> WorkTree {
 }
 
 fn helmfile_with_tools(steps: &[Step]) -> WorkTree {
-    let helmfile = "environments: {eu: {}, us: {}}\n---\n\
-        releases:\n- {name: web, namespace: shop, chart: ./chart, values: ['{{ .Environment.Name }}.yaml']}\n";
-    let mut tree = helm::installed(&[("helmfile.yaml.gotmpl", helmfile), ("us.yaml", INSTALLED)], INSTALLED);
+    let helmfile = helmfile_with_site("none", "none");
+    let mut tree = helm::installed(&[(HELMFILE, &helmfile), ("us.yaml", INSTALLED)], INSTALLED);
     git(&tree, LONG_BEFORE, &["init", "--quiet"]);
     commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
     play(&mut tree, steps);
@@ -145,6 +182,10 @@ fn outcome(tree: &WorkTree) -> Outcome {
 #[case::a_hotfix_changes_a_setting(&[Us(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
 #[case::a_hotfix_adds_a_setting(&[Us(ADD), DEPLOY, Set(ADD)], Outcome::Asked)]
 #[case::a_promoted_tag_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Us(TAG), Set(TAG)], Outcome::Asked)]
+#[case::a_hotfix_with_the_other_name(&[Us(NAME_US), DEPLOY, Set(NAME_US)], Outcome::Asked)]
+#[case::a_repeated_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
+#[case::a_common_change_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Eu(ADD), Us(ADD), Set(ADD)], Outcome::Asked)]
+#[case::many_commits_after_a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Churn], Outcome::Asked)]
 #[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)], doubted("us"))]
 #[case::only_the_other_is_reverted(&[DEPLOY, Eu(ADD), Us(ADD), DEPLOY, Us(REMOVE), Rollback], doubted("us"))]
 #[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
@@ -168,7 +209,11 @@ fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Out
 #[case::a_change_after_a_mix_up(&[Us(CHANGE), Deploy("us.yaml"), DEPLOY, Eu(ADD), DEPLOY], verified("eu"))]
 #[case::a_mix_up_and_its_own_name(&[Eu(NAME_EU), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
 #[case::a_mix_up_and_the_other_name(&[Us(NAME_US), Us(SCALE), DEPLOY, Deploy("us.yaml"), Rollback], verified("eu"))]
-#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), DEPLOY, Shallow], verified("eu"))]
+#[case::a_hotfix_that_was_undone(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY], verified("eu"))]
+#[case::many_commits(&[DEPLOY, Eu(CHANGE), DEPLOY, Churn], verified("eu"))]
+#[case::many_commits_to_a_superset(&[Us(ADD), DEPLOY, Churn], verified("eu"))]
+#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), Eu(ADD), DEPLOY, Shallow], verified("eu"))]
+#[case::three_changes_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Eu(ADD), Eu(SCALE), DEPLOY, Shallow], verified("eu"))]
 #[case::a_shallow_clone_from_before_the_deploy(&[Us(ADD), DEPLOY, Shallow], verified("eu"))]
 #[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Us(NAME_US), Shallow], verified("eu"))]
 #[case::other_sizes_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Us(ADD), Shallow], verified("eu"))]
@@ -215,6 +260,45 @@ fn a_file_that_the_release_has_left_behind_cannot_be_declared() {
     let mut tree = helmfile(&steps);
     tree.options.naming.declaration = Some(Declaration::Environment("us".to_owned()));
     assert!(matches!(tree.identify(), Err(PlacementError::OtherEnvironment { .. })));
+}
+
+/// Nothing shows whether the setting that `us.yaml` lacks is a hotfix.
+#[test]
+fn a_declaration_that_lacks_a_live_setting_is_not_verified() {
+    let steps = [DEPLOY, Eu(ADD), DEPLOY, Unrelated, Shallow];
+
+    let mut tree = plain_helm(&steps);
+    declare(&mut tree, "us.yaml");
+    let mut other = helmfile(&steps);
+    other.options.naming.declaration = Some(Declaration::Environment("us".to_owned()));
+
+    for tree in [tree, other] {
+        let doubts = tree.identify().unwrap().doubts.into_iter().collect::<Vec<_>>();
+        assert!(doubts.contains(&doubt::Doubt::DeclarationDiffers { fields: "cache".to_owned() }), "{doubts:?}");
+    }
+}
+
+#[rstest]
+#[case::after_a_change(&[DEPLOY, Eu(CHANGE), DEPLOY, Move], verified("eu"))]
+#[case::before_a_change(&[DEPLOY, Move, Eu(ADD), DEPLOY], verified("eu"))]
+#[case::after_a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Move], Outcome::Asked)]
+fn a_moved_file_keeps_its_history(#[case] steps: &[Step], #[case] want: Outcome) {
+    assert_eq!(outcome(&plain_helm(steps)), want);
+}
+
+/// The release has got the new value either from the helmfile of March 2, or from a hotfix.
+#[rstest]
+#[case::its_own("eu", "www", verified("eu"))]
+#[case::that_of_the_other("us", "shop", Outcome::Asked)]
+fn a_change_in_the_helmfile_counts(#[case] environment: &str, #[case] at_first: &str, #[case] want: Outcome) {
+    let mut tree = helmfile(&[DEPLOY]);
+    commit(&mut tree, LONG_BEFORE, HELMFILE, &helmfile_with_site(environment, at_first));
+    let text = format!("# {environment}\n{}", helmfile_with_site(environment, "shop"));
+    commit(&mut tree, "2026-03-02T12:00:00Z", HELMFILE, &text);
+
+    play(&mut tree, &[DEPLOY, Unrelated, Set(CHANGE)]);
+
+    assert_eq!(outcome(&tree), want);
 }
 
 #[test]

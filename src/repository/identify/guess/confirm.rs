@@ -6,7 +6,7 @@ use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{InstalledValues, former_versions, installed_values, is_or_was_identical};
-use super::rival::{Rival, strongest_rival};
+use super::similar::{Rival, strongest_rival};
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;

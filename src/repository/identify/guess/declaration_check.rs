@@ -104,6 +104,7 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
     }
 
     let own = with_past(subject, snapshot, helm, own);
+    let mut doubt = None;
     for Rival { files, description } in rivals(subject, snapshot, helm, &own, is_whole) {
         let rival = HelmBuild { files, ..helm.clone() };
         let Some(other) = mismatch_of(subject, snapshot, &rival) else { continue };
@@ -114,12 +115,20 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
             let origin = Build::Helm(helm.clone()).label();
             return Finding::Contradicted(contradiction(subject, origin, &own, &other, description));
         }
+        doubt = doubt.or_else(|| spared(&own, &other).filter(|_| concerns_file));
     }
 
     if of_last_file.is_empty() {
-        return Finding::Neutral;
+        return doubt.map_or(Finding::Neutral, Finding::Doubted);
     }
     Finding::Doubted(Doubt::DeclarationDiffers { fields: field_list(&of_last_file) })
+}
+
+/// For a `declared` source that lacks live values of the `other`, and that only the release's history keeps from a refusal.
+pub(super) fn spared(declared: &Mismatch, other: &Mismatch) -> Option<Doubt> {
+    let lacking = declared.live.keys().filter(|field| !other.live.contains_key(*field)).collect::<Vec<_>>();
+    let is_doubted = !lacking.is_empty() && other.leaves_room_for(declared);
+    is_doubted.then(|| Doubt::DeclarationDiffers { fields: field_list(lacking) })
 }
 
 fn with_past(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild, mismatch: Mismatch) -> Mismatch {

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::candidates::select_among;
-use super::declaration_check::{Finding, contradiction, mismatch_of};
+use super::declaration_check::{Finding, contradiction, mismatch_of, spared};
 use super::deployed::lasting_mismatch;
 use super::past::{Compared, Past};
 use super::release::{installed_values, prefer_identical};
 use super::rival::Rivalry;
 use crate::repository::Naming;
-use crate::repository::discovery::helmfile::Release;
+use crate::repository::discovery::helmfile::{Release, releases};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::identify::{Basis, Sought, Source};
@@ -150,7 +152,9 @@ fn select_environment<'a>(
     let first = candidates[0].release;
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
     let mut doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
-    if !naming.names_source() {
+    if naming.names_source() {
+        doubts = doubts.with(all.iter().find_map(|other| spared(&candidates[0].mismatch, &other.mismatch)));
+    } else {
         weigh_rivals(&mut candidates, &all, &mut doubts);
     }
     doubts.check(Basis::of(naming, false), subject.workload, &first.label())?;
@@ -192,6 +196,13 @@ pub(crate) fn helmfile_candidates<'a>(
         .map(|release| compare(subject, snapshot, naming, release))
         .collect::<Vec<_>>();
 
+    // To read the helmfile of an earlier commit is slow, and only an environment with a rival needs it.
+    let has_rival =
+        all.iter().any(|one| all.iter().any(|other| Rivalry::between(&one.mismatch, &other.mismatch).is_some()));
+    for Candidate { release, mismatch, .. } in all.iter_mut().filter(|_| has_rival) {
+        mismatch.past = past_of(subject, snapshot, release, |then| values_in_helmfile_of(then, release));
+    }
+
     // A value from outside git may replace a placeholder that all environments have.
     let used = all.iter().filter(|one| !one.release.may_be_unused).map(|one| one.mismatch.clone()).collect::<Vec<_>>();
     for candidate in all.iter_mut().filter(|one| one.release.has_outside_values() && used.len() > 1) {
@@ -216,8 +227,7 @@ fn compare<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming, re
     let mismatch = lasting_mismatch(subject, snapshot, &files, |then| {
         Some(Mismatch::between(&release.values(then).merged, installed.config))
     });
-    let source = Compared { name: &release.environment.name, files: &files, last_file: release.values_files().last() };
-    let past = Past::of(subject, snapshot, source, |then| release.values(then).merged);
+    let past = past_of(subject, snapshot, release, |then| release.values(then).merged);
     let mismatch = Mismatch { past, ..mismatch.unwrap_or_default() };
 
     let is_declared = naming.declared_environment() == Some(&release.environment.name);
@@ -225,6 +235,24 @@ fn compare<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, naming: &Naming, re
         is_declared || release.has_outside_values() || release.values(snapshot).unknown_reason.is_some();
     let is_consistent = mismatch.source.is_empty() && (mismatch.live.is_empty() || may_lack_values);
     Candidate { release, is_consistent, is_known: true, mismatch }
+}
+
+fn past_of(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    release: &Release,
+    values_in: impl Fn(Snapshot<'_>) -> Value,
+) -> Past {
+    let files = Vec::from_iter(release.inputs());
+    let source = Compared { name: &release.environment.name, files: &files, last_file: release.values_files().last() };
+    Past::of(subject, snapshot, source, values_in)
+}
+
+/// The values of the release as the helmfile of that snapshot declares it.
+fn values_in_helmfile_of(snapshot: Snapshot<'_>, release: &Release) -> Value {
+    let all = releases(snapshot, &release.environment);
+    let same = all.iter().find(|one| one.name() == release.name() && one.namespace() == release.namespace());
+    same.unwrap_or(release).values(snapshot).merged
 }
 
 /// An environment that may be unused is this one only if no other fits.

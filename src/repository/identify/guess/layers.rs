@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
 use super::release::{InstalledValues, former_versions, installed_values, prefer_identical};
-use super::rival::strongest_rival;
+use super::similar::strongest_rival;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, ancestors, folder};

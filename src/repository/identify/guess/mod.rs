@@ -14,4 +14,5 @@ mod past;
 pub(super) mod release;
 mod rival;
 pub(super) mod search;
+mod similar;
 pub(super) mod unowned;

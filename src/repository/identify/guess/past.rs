@@ -32,6 +32,8 @@ pub(crate) struct Past {
     pub(super) gap: Gap,
     /// The installed revision, and then the earlier ones.
     pub(super) revisions: Vec<AtRevision>,
+    /// The clone is shallow, and starts after the last deploy.
+    pub(super) is_cut_off: bool,
 }
 
 /// How a source compares with the replicas and resources of the installed release, which are its **sizes**.
@@ -74,9 +76,9 @@ pub(super) struct AtRevision {
     pub revision: Revision,
     /// How each version of the source since the revision's deploy differs from the revision.
     pub gaps_since: Vec<Gap>,
-    /// The same, with the versions from shortly before, which a slow pipeline may have deployed.
+    /// The same, with the versions from shortly before it.
     pub deployable_gaps: Vec<Gap>,
-    /// Git has every version since the deploy.
+    /// The clone has the commit that was current at the deploy.
     pub has_full_history: bool,
     /// The source's last file is newer than the revision.
     pub is_added_later: bool,
@@ -136,8 +138,8 @@ impl Past {
         for stored in std::iter::once(release).chain(installed.earlier) {
             let config = &stored["config"];
             let deployed_at = json::string(&stored["deployedAt"]).parse().unwrap_or(Timestamp::MIN);
-            let then = history.of_deploy_at(deployed_at);
-            let deployable = [vec![snapshot.edits.clone()], then.deployable(source.files)].concat();
+            let mut then = history.versions_for(source.files, deployed_at);
+            then.deployable.push(snapshot.edits.clone());
 
             let revision = Revision {
                 number: stored["revision"].as_u64().unwrap_or_default(),
@@ -148,9 +150,9 @@ impl Past {
             };
             revisions.push(AtRevision {
                 revision,
-                gaps_since: versions.gaps(&then.since_deploy(source.files), config),
-                deployable_gaps: versions.gaps(&deployable, config),
-                has_full_history: history.branch.has_all_changes(source.files, deployed_at),
+                gaps_since: versions.gaps(&then.since, config),
+                deployable_gaps: versions.gaps(&then.deployable, config),
+                has_full_history: history.branch.reaches_back_to(deployed_at),
                 is_added_later: source.last_file.is_some_and(|file| history.branch.is_added_after(file, deployed_at)),
             });
         }
@@ -158,12 +160,8 @@ impl Past {
         let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();
         let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
         let gap = gap(&recent[0], installed.config);
-        Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions }
-    }
-
-    /// Whether git has every version of the source since the last deploy.
-    pub(super) fn has_full_history(&self) -> bool {
-        self.revisions.first().is_none_or(|installed| installed.has_full_history)
+        let is_cut_off = !revisions[0].has_full_history && history.branch.is_shallow();
+        Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions, is_cut_off }
     }
 }
 

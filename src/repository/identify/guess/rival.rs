@@ -10,19 +10,20 @@
 //! | has the installed sizes, which the chosen source never had | undecided |
 //! | has those sizes, but one fact contradicts it | a doubt |
 //! | has matched an earlier revision in any other way, or git lacks a part of the history | a doubt |
-//! | only adds settings or differs in one, and git does not show since when | a doubt |
+//! | only adds settings or differs in one, and a shallow clone does not show since when | a doubt |
 //!
-//! A revision does not count if the release has since followed a change of the chosen source. Where one contradicted
-//! value could be a hotfix or an undeployed commit, a value that names the environment, like `REGION=eu`, decides.
+//! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
+//! lies between two revisions of the chosen source. Nor does it if it differs in more than a hotfix would, or in several
+//! fields of which one names the environment, like `REGION=eu`.
 
 use std::collections::BTreeSet;
 
-use super::facts::{Mismatch, facts};
-use super::past::{AtRevision, Compared, Field, Gap, Past, Revision, SizeFit};
-use super::release::{InstalledValues, drop_files_of_other_releases, former_versions};
-use crate::repository::discovery::subject::Subject;
+use super::facts::Mismatch;
+use super::past::{AtRevision, Field, Gap, Past, Revision, SizeFit};
 use crate::repository::doubt::Doubt;
-use crate::repository::json::leaves;
+
+/// The most facts and sizes that a hotfix with `--set` is taken to change.
+const MAX_HOTFIX_FIELDS: usize = 2;
 
 /// What speaks for another source. The stronger rival comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,12 +36,6 @@ pub(super) enum Rivalry {
     UndatedChange,
     /// Only it has the installed sizes, but a fact has contradicted it in every revision.
     OnlySizes,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rival<'a> {
-    pub rivalry: Rivalry,
-    pub file: &'a str,
 }
 
 impl Rivalry {
@@ -61,7 +56,7 @@ impl Rivalry {
         match self {
             Self::Undecided => None,
             Self::HadRevision(revision) => Some(Doubt::RevisionOfOtherSource { other, revision }),
-            Self::UndatedChange => Some(Doubt::HistoryIncomplete { other }),
+            Self::UndatedChange => Some(Doubt::ShallowClone { other }),
             Self::OnlySizes => Some(Doubt::SizesOfOtherSource { other }),
         }
     }
@@ -86,27 +81,36 @@ impl Pair<'_> {
 
         let mut found = Vec::new();
         let mut is_rolled_back = false;
-        for (at_chosen, at_other) in revisions {
+        for (index, (at_chosen, at_other)) in revisions.enumerate() {
             let change = &at_chosen.revision.change - &self.from_outside_git;
             let is_followed = self.has_followed(at_chosen, &change);
 
-            // Once the release has followed a changed fact of the chosen source, older revisions no longer count. A
+            // Once the release has followed a fact that only the chosen source has, older revisions no longer count. A
             // rollback proves no such thing, because it reads no file.
-            if is_followed && !is_rolled_back && change.iter().any(Field::is_fact) {
+            let is_own_fact = change.intersection(&self.other.past.gap).any(Field::is_fact);
+            if is_followed && is_own_fact && !is_rolled_back {
                 break;
             }
-            is_rolled_back |= at_chosen.revision.is_rollback;
 
-            if is_followed || !self.has_other_matched(at_other) {
-                continue;
+            if !is_followed && self.has_other_matched(at_other) {
+                if change.is_empty() {
+                    found.extend(self.by_equal_revision(&at_chosen.revision));
+                } else if !self.was_chosen_deployed_before(index) {
+                    found.extend(self.by_revision_of_other(at_chosen, is_rolled_back));
+                }
             }
-            if change.is_empty() {
-                found.extend(self.by_equal_revision(&at_chosen.revision));
-            } else {
-                found.extend(self.by_revision_of_other(at_chosen, &change));
-            }
+            is_rolled_back |= at_chosen.revision.is_rollback;
         }
         found.into_iter().min()
+    }
+
+    /// Whether only the chosen source has matched some revision that is older than the one at `index`.
+    fn was_chosen_deployed_before(&self, index: usize) -> bool {
+        let mut older = self.chosen.past.revisions.iter().zip(&self.other.past.revisions).skip(index + 1);
+        older.any(|(at_chosen, at_other)| {
+            let has_chosen_matched = at_chosen.deployable_gaps.iter().any(|gap| gap.is_subset(&self.from_outside_git));
+            has_chosen_matched && at_other.has_full_history && !self.has_other_matched(at_other)
+        })
     }
 
     /// Whether the chosen source has made the release's `change` since a revision, or was created with it. Tags are
@@ -142,7 +146,7 @@ impl Pair<'_> {
 
     /// For a revision that only the other source explains. That is a hotfix or a rollback of the other source, or else
     /// someone has once deployed the wrong file.
-    fn by_revision_of_other(&self, at: &AtRevision, change: &Gap) -> Option<Rivalry> {
+    fn by_revision_of_other(&self, at: &AtRevision, is_rolled_back: bool) -> Option<Rivalry> {
         let mut equal_revisions =
             self.other.past.revisions.iter().filter(|one| one.revision.change.is_subset(&self.from_outside_git));
         let explains_both = equal_revisions.any(|one| self.has_other_matched(one));
@@ -150,9 +154,15 @@ impl Pair<'_> {
             return Some(Rivalry::Undecided);
         }
 
+        // What both sources have changed since says nothing about them.
+        let mut change = &(&at.revision.change & &self.other.past.gap) - &self.from_outside_git;
+        change.retain(|field| field.is_fact() || field.is_size());
         let has_same_sizes = !change.iter().any(Field::is_size);
-        let was_other_environment = !has_same_sizes && self.names_other(&at.revision.changed_facts);
-        if was_other_environment || self.names_chosen(&at.revision.changed_facts) {
+
+        let facts = &at.revision.changed_facts;
+        let is_named = self.names_chosen(facts) || !has_same_sizes && self.names_other(facts);
+        let is_beyond_hotfix = change.len() > MAX_HOTFIX_FIELDS && !is_rolled_back;
+        if is_beyond_hotfix || is_named && change.len() > 1 {
             return None;
         }
 
@@ -162,7 +172,7 @@ impl Pair<'_> {
 
     fn by_undated_change(&self) -> Option<Rivalry> {
         let is_named = self.names_chosen(self.other) || self.names_other(self.other);
-        if is_named || self.other.past.has_full_history() {
+        if is_named || !self.other.past.is_cut_off {
             return None;
         }
 
@@ -187,8 +197,7 @@ impl Pair<'_> {
             [] => Some(Rivalry::Undecided),
             [field] => {
                 let live = self.other.live.get(field).map_or("", String::as_str);
-                let rivalry =
-                    if self.other.past.has_full_history() { Rivalry::OnlySizes } else { Rivalry::UndatedChange };
+                let rivalry = if self.other.past.is_cut_off { Rivalry::UndatedChange } else { Rivalry::OnlySizes };
                 (!names(live, &self.chosen.past, &self.other.past)).then_some(rivalry)
             }
             _ => None,
@@ -220,52 +229,4 @@ fn abbreviates(short: &str, long: &str) -> bool {
 fn words(text: &str) -> BTreeSet<String> {
     let all = text.split(|next: char| !next.is_alphanumeric());
     all.filter(|word| word.len() > 1).map(str::to_lowercase).collect()
-}
-
-/// The strongest rival of the last of these values files of a plain Helm release.
-pub(super) fn strongest_rival<'a>(
-    subject: Subject<'a>,
-    installed: InstalledValues<'a>,
-    layers: &'a [String],
-) -> Option<Rival<'a>> {
-    let (last, below) = layers.split_last()?;
-    let own = compare(subject, installed, layers);
-
-    let mut files = similar_files(installed, &own, below);
-    let former = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
-    files.extend(former.map(|version| version.file));
-
-    // The files of other releases are recognized by their likeness to this one's.
-    files.push(last);
-    drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
-    files.retain(|file| layers.iter().all(|layer| layer != file));
-
-    let rivals = files.into_iter().filter_map(|file| {
-        let other = compare(subject, installed, &[below, &[file.to_owned()]].concat());
-        Some(Rival { rivalry: Rivalry::between(&own, &other)?, file })
-    });
-    rivals.min()
-}
-
-/// The files that have some installed value. One that lacks most of what the chosen source supplies belongs to another
-/// application.
-fn similar_files<'a>(installed: InstalledValues<'a>, own: &Mismatch, below: &[String]) -> Vec<&'a str> {
-    let supplied = facts(installed.config).len().saturating_sub(own.live.len());
-    let paths = leaves(installed.config).into_keys().collect::<Vec<_>>();
-
-    let mut files = installed.files_with_values_at(&paths);
-    files.retain(|file| {
-        let other = Mismatch::between(&installed.merged(&[below, &[(*file).to_owned()]].concat()), installed.config);
-        let lacking =
-            other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
-        2 * lacking.count() <= supplied
-    });
-    files
-}
-
-fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
-    let past = Past::of(subject, installed.snapshot, Compared::files(layers), |snapshot| {
-        InstalledValues { snapshot, ..installed }.merged(layers)
-    });
-    Mismatch { past, ..Mismatch::between(&installed.merged(layers), installed.config) }
 }
