@@ -90,6 +90,7 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "config": release["config"],
         "revision": release["version"],
         "deployedAt": release["info"]["last_deployed"],
+        "installedAt": release["info"]["first_deployed"],
         "isRollback": is_rollback(&release["info"]),
         "installed": installed,
     }))

@@ -50,6 +50,7 @@ const NAME_EU: Edit = Edit { old: "www", new: "eu" };
 const NAME_US: Edit = Edit { old: "www", new: "us" };
 const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
 const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
+const SAME: Edit = Edit { old: "site", new: "site" };
 const HELMFILE: &str = "helmfile.yaml.gotmpl";
 const DEPLOY: Step = Deploy("eu.yaml");
 
@@ -330,4 +331,19 @@ fn strict_offers_no_environment_beside_a_rival() {
     let mut tree = helmfile_with_tools(&[DEPLOY, Eu(ADD), Set(TAG)]);
     tree.options.strict = true;
     assert_eq!(tree.advice().question, Some(Question::Environment { choices: Vec::new() }));
+}
+
+/// Helm keeps only the last revisions.
+#[rstest]
+#[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG), Set(SAME)], doubted("us"))]
+#[case::a_file_that_never_had_them(&[Us(ADD), DEPLOY, Set(TAG), Set(SAME)], verified("eu"))]
+#[case::a_copy_with_its_own_name(&[DEPLOY, Us(NAME_US), Set(TAG), Set(SAME)], verified("eu"))]
+fn a_dropped_revision_may_have_read_another_file(#[case] steps: &[Step], #[case] want: Outcome) {
+    for mut tree in [plain_helm(steps), helmfile(steps)] {
+        let release = tree.live.release.as_mut().unwrap();
+        let first = release["earlier"].as_array_mut().unwrap().pop().unwrap();
+        release["installedAt"] = first["deployedAt"].clone();
+
+        assert_eq!(outcome(&tree), want);
+    }
 }

@@ -32,6 +32,8 @@ pub(crate) struct Past {
     pub(super) gap: Gap,
     /// The installed revision, and then the earlier ones.
     pub(super) revisions: Vec<AtRevision>,
+    /// How each version since the installation differs from the installed values, if Helm has dropped revisions.
+    pub(super) gaps_since_install: Vec<Gap>,
     /// The clone is shallow, and starts after the last deploy.
     pub(super) is_cut_off: bool,
 }
@@ -157,11 +159,23 @@ impl Past {
             });
         }
 
+        let has_dropped_revisions = revisions.last().is_some_and(|oldest| oldest.revision.number > 1);
+        let installed_at = json::string(&release["installedAt"]).parse().ok().filter(|_| has_dropped_revisions);
+        let since_install = installed_at.map(|at| history.versions_for(source.files, at).since).unwrap_or_default();
+        let gaps_since_install = versions.gaps(&since_install, installed.config);
+
         let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();
         let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
         let gap = gap(&recent[0], installed.config);
         let is_cut_off = !revisions[0].has_full_history && history.branch.is_shallow();
-        Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions, is_cut_off }
+        Self {
+            name: source.name.to_owned(),
+            sizes: size_fit(installed, &recent),
+            gap,
+            revisions,
+            gaps_since_install,
+            is_cut_off,
+        }
     }
 }
 

@@ -10,7 +10,7 @@
 //! | has the installed sizes, which the chosen source never had | undecided |
 //! | has those sizes, but one fact contradicts it | a doubt |
 //! | has matched an earlier revision in any other way, or git lacks a part of the history | a doubt |
-//! | only adds settings or differs in one, and a shallow clone does not show since when | a doubt |
+//! | only adds settings or differs in one, and the clone or the kept revisions start after that change | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
 //! lies between two revisions of the chosen source. Nor does it if it differs in more than a hotfix would, or in several
@@ -42,7 +42,10 @@ impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
         let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
-        [pair.by_revisions(), pair.by_undated_change(), pair.by_sizes()].into_iter().flatten().min()
+        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_undated_change(), pair.by_sizes()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
@@ -170,20 +173,31 @@ impl Pair<'_> {
         Some(if may_be_hotfix { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) })
     }
 
-    fn by_undated_change(&self) -> Option<Rivalry> {
-        let is_named = self.names_chosen(self.other) || self.names_other(self.other);
-        if is_named || !self.other.past.is_cut_off {
-            return None;
-        }
+    /// Every revision that Helm has kept may have reused values that the other source had before it.
+    fn by_dropped_revisions(&self) -> Option<Rivalry> {
+        let past = &self.other.past;
+        let is_unchanged = past.revisions.iter().all(|at| at.revision.change.is_subset(&self.from_outside_git));
+        let has_matched = past.gaps_since_install.iter().any(|gap| gap.is_subset(&self.from_outside_git));
+        let oldest = past.revisions.last().filter(|oldest| !oldest.is_added_later)?;
 
+        let may_be_reused = is_unchanged && has_matched && self.is_one_commit_away();
+        may_be_reused.then_some(Rivalry::HadRevision(oldest.revision.number))
+    }
+
+    fn by_undated_change(&self) -> Option<Rivalry> {
+        (self.other.past.is_cut_off && self.is_one_commit_away()).then_some(Rivalry::UndatedChange)
+    }
+
+    /// Whether the other source only adds settings to the installed values, or differs in one that names no environment.
+    fn is_one_commit_away(&self) -> bool {
         let gap = &self.other.past.gap - &self.from_outside_git;
         let only_adds =
             gap.iter().all(|field| matches!(field, Field::Fact(name) if !self.other.live.contains_key(name)));
         let has_sizes = matches!(self.other.past.sizes, SizeFit::Installed { .. });
         let has_one_other_fact = has_sizes && gap.len() == 1 && gap.iter().all(Field::is_fact);
 
-        let is_one_commit_away = !gap.is_empty() && (only_adds || has_one_other_fact);
-        is_one_commit_away.then_some(Rivalry::UndatedChange)
+        let is_named = self.names_chosen(self.other) || self.names_other(self.other);
+        !gap.is_empty() && (only_adds || has_one_other_fact) && !is_named
     }
 
     /// A fact that contradicts both sources does not count.
