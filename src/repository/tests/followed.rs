@@ -50,6 +50,7 @@ const NAME_EU: Edit = Edit { old: "www", new: "eu" };
 const NAME_US: Edit = Edit { old: "www", new: "us" };
 const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
 const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
+const DEBUG: Edit = Edit { old: "replicas", new: "log: debug\ntrace: true\nsampling: 1\nreplicas" };
 const SAME: Edit = Edit { old: "site", new: "site" };
 const HELMFILE: &str = "helmfile.yaml.gotmpl";
 const DEPLOY: Step = Deploy("eu.yaml");
@@ -183,6 +184,7 @@ fn outcome(tree: &WorkTree) -> Outcome {
 #[case::a_hotfix_changes_a_setting(&[Us(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
 #[case::a_hotfix_adds_a_setting(&[Us(ADD), DEPLOY, Set(ADD)], Outcome::Asked)]
 #[case::a_promoted_tag_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Us(TAG), Set(TAG)], Outcome::Asked)]
+#[case::a_hotfix_adds_three_settings(&[Us(DEBUG), DEPLOY, Set(DEBUG)], Outcome::Asked)]
 #[case::a_hotfix_with_the_other_name(&[Us(NAME_US), DEPLOY, Set(NAME_US)], Outcome::Asked)]
 #[case::a_repeated_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
 #[case::a_common_change_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Eu(ADD), Us(ADD), Set(ADD)], Outcome::Asked)]

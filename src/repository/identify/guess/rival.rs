@@ -13,8 +13,8 @@
 //! | only adds settings or differs in one, and the clone or the kept revisions start after that change | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
-//! lies between two revisions of the chosen source. Nor does it if it differs in more than a hotfix would, or in several
-//! fields of which one names the environment, like `REGION=eu`.
+//! lies between two revisions of the chosen source. Nor does it if it differs in the sizes and in two further fields, or
+//! in several fields of which one names the environment, like `REGION=eu`.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use super::facts::Mismatch;
 use super::past::{AtRevision, Field, Gap, Past, Revision, SizeFit};
 use crate::repository::doubt::Doubt;
 
-/// The most facts and sizes that a hotfix with `--set` is taken to change.
+/// The most fields that a hotfix with `--set` is taken to change, if a size is among them.
 const MAX_HOTFIX_FIELDS: usize = 2;
 
 /// What speaks for another source. The stronger rival comes first.
@@ -164,7 +164,7 @@ impl Pair<'_> {
 
         let facts = &at.revision.changed_facts;
         let is_named = self.names_chosen(facts) || !has_same_sizes && self.names_other(facts);
-        let is_beyond_hotfix = change.len() > MAX_HOTFIX_FIELDS && !is_rolled_back;
+        let is_beyond_hotfix = !has_same_sizes && change.len() > MAX_HOTFIX_FIELDS && !is_rolled_back;
         if is_beyond_hotfix || is_named && change.len() > 1 {
             return None;
         }

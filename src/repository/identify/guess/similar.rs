@@ -46,7 +46,7 @@ pub(super) fn strongest_rival<'a>(
 }
 
 /// The files that come closest to some revision in place of the last layer. One that lacks most of what the layers supply
-/// belongs to another application.
+/// belongs to another application, unless it has the facts of a revision.
 fn similar_files<'a>(installed: InstalledValues<'a>, layers: &[String]) -> Vec<&'a str> {
     let Some((last, below)) = layers.split_last() else { return Vec::new() };
     let own = Mismatch::between(&installed.merged(layers), installed.config);
@@ -59,7 +59,9 @@ fn similar_files<'a>(installed: InstalledValues<'a>, layers: &[String]) -> Vec<&
         let other = Mismatch::between(&values, installed.config);
         let lacking =
             other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
-        if 2 * lacking.count() > supplied {
+        let fits_a_revision =
+            installed.revisions().any(|config| Mismatch::between(&values, config).fields().is_subset(&own.fields()));
+        if 2 * lacking.count() > supplied && !fits_a_revision {
             continue;
         }
 
