@@ -51,6 +51,8 @@ const NAME_US: Edit = Edit { old: "www", new: "us" };
 const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
 const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
 const DEBUG: Edit = Edit { old: "replicas", new: "log: debug\ntrace: true\nsampling: 1\nreplicas" };
+const DEBUG_US: Edit = Edit { old: "www", new: "us\nlog: debug" };
+const DEBUG_LARGE: Edit = Edit { old: "replicas: 2", new: "log: debug\ntrace: true\nreplicas: 9" };
 const SAME: Edit = Edit { old: "site", new: "site" };
 const HELMFILE: &str = "helmfile.yaml.gotmpl";
 const DEPLOY: Step = Deploy("eu.yaml");
@@ -189,6 +191,8 @@ fn outcome(tree: &WorkTree) -> Outcome {
 #[case::a_repeated_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY, Set(CHANGE)], Outcome::Asked)]
 #[case::a_common_change_after_a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE), Eu(ADD), Us(ADD), Set(ADD)], Outcome::Asked)]
 #[case::many_commits_after_a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Churn], Outcome::Asked)]
+#[case::a_larger_hotfix_with_the_other_name(&[Us(DEBUG_US), DEPLOY, Set(DEBUG_US)], doubted("us"))]
+#[case::a_larger_hotfix_with_the_other_sizes(&[Us(DEBUG_LARGE), DEPLOY, Set(DEBUG_LARGE)], doubted("us"))]
 #[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)], doubted("us"))]
 #[case::only_the_other_is_reverted(&[DEPLOY, Eu(ADD), Us(ADD), DEPLOY, Us(REMOVE), Rollback], doubted("us"))]
 #[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
@@ -215,8 +219,8 @@ fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Out
 #[case::a_hotfix_that_was_undone(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY], verified("eu"))]
 #[case::many_commits(&[DEPLOY, Eu(CHANGE), DEPLOY, Churn], verified("eu"))]
 #[case::many_commits_to_a_superset(&[Us(ADD), DEPLOY, Churn], verified("eu"))]
-#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), Eu(ADD), DEPLOY, Shallow], verified("eu"))]
-#[case::three_changes_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Eu(ADD), Eu(SCALE), DEPLOY, Shallow], verified("eu"))]
+#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), Eu(ADD), DEPLOY, Shallow], doubted("eu"))]
+#[case::three_changes_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Eu(ADD), Eu(SCALE), DEPLOY, Shallow], doubted("eu"))]
 #[case::a_shallow_clone_from_before_the_deploy(&[Us(ADD), DEPLOY, Shallow], verified("eu"))]
 #[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Us(NAME_US), Shallow], verified("eu"))]
 #[case::other_sizes_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Us(ADD), Shallow], verified("eu"))]
@@ -338,8 +342,9 @@ fn strict_offers_no_environment_beside_a_rival() {
 /// Helm keeps only the last revisions.
 #[rstest]
 #[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG), Set(SAME)], doubted("us"))]
+#[case::after_several_changes(&[DEPLOY, Eu(NAME_EU), Eu(ADD), Eu(SCALE), Set(TAG), Set(SAME)], doubted("us"))]
 #[case::a_file_that_never_had_them(&[Us(ADD), DEPLOY, Set(TAG), Set(SAME)], verified("eu"))]
-#[case::a_copy_with_its_own_name(&[DEPLOY, Us(NAME_US), Set(TAG), Set(SAME)], verified("eu"))]
+#[case::a_followed_change(&[DEPLOY, Us(NAME_US), DEPLOY, Eu(ADD), DEPLOY], verified("eu"))]
 fn a_dropped_revision_may_have_read_another_file(#[case] steps: &[Step], #[case] want: Outcome) {
     for mut tree in [plain_helm(steps), helmfile(steps)] {
         let release = tree.live.release.as_mut().unwrap();

@@ -9,21 +9,19 @@
 //! | has matched a revision that the chosen source never has, with the installed sizes | undecided |
 //! | has the installed sizes, which the chosen source never had | undecided |
 //! | has those sizes, but one fact contradicts it | a doubt |
-//! | has matched an earlier revision in any other way, or git lacks a part of the history | a doubt |
-//! | only adds settings or differs in one, and the clone or the kept revisions start after that change | a doubt |
+//! | has matched an earlier revision in any other way | a doubt |
+//! | has had the installed values before the oldest revision that Helm has kept | a doubt |
+//! | only adds settings or differs in one, and the clone starts after that change | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
-//! lies between two revisions of the chosen source. Nor does it if it differs in the sizes and in two further fields, or
-//! in several fields of which one names the environment, like `REGION=eu`.
+//! lies between two revisions of the chosen source. The number of differing fields excuses none, because `--set` can change
+//! any number.
 
 use std::collections::BTreeSet;
 
 use super::facts::Mismatch;
 use super::past::{AtRevision, Field, Gap, Past, Revision, SizeFit};
 use crate::repository::doubt::Doubt;
-
-/// The most fields that a hotfix with `--set` is taken to change, if a size is among them.
-const MAX_HOTFIX_FIELDS: usize = 2;
 
 /// What speaks for another source. The stronger rival comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +77,11 @@ struct Pair<'a> {
 }
 
 impl Pair<'_> {
+    /// Whether a source with this gap has the values, apart from those that come from outside git.
+    fn is_match(&self, gap: &Gap) -> bool {
+        gap.is_subset(&self.from_outside_git)
+    }
+
     fn by_revisions(&self) -> Option<Rivalry> {
         let revisions = self.chosen.past.revisions.iter().zip(&self.other.past.revisions);
 
@@ -99,7 +102,7 @@ impl Pair<'_> {
                 if change.is_empty() {
                     found.extend(self.by_equal_revision(&at_chosen.revision));
                 } else if !self.was_chosen_deployed_before(index) {
-                    found.extend(self.by_revision_of_other(at_chosen, is_rolled_back));
+                    found.push(self.by_revision_of_other(at_chosen));
                 }
             }
             is_rolled_back |= at_chosen.revision.is_rollback;
@@ -111,7 +114,7 @@ impl Pair<'_> {
     fn was_chosen_deployed_before(&self, index: usize) -> bool {
         let mut older = self.chosen.past.revisions.iter().zip(&self.other.past.revisions).skip(index + 1);
         older.any(|(at_chosen, at_other)| {
-            let has_chosen_matched = at_chosen.deployable_gaps.iter().any(|gap| gap.is_subset(&self.from_outside_git));
+            let has_chosen_matched = at_chosen.deployable_gaps.iter().any(|gap| self.is_match(gap));
             has_chosen_matched && at_other.has_full_history && !self.has_other_matched(at_other)
         })
     }
@@ -134,12 +137,12 @@ impl Pair<'_> {
         if at.is_added_later {
             return at.revision.is_installed && at.gaps_since.iter().any(Gap::is_empty);
         }
-        at.gaps_since.iter().any(|gap| gap.is_subset(&self.from_outside_git))
+        at.gaps_since.iter().any(|gap| self.is_match(gap))
     }
 
     /// For a revision with the installed values. If the other source still has them, it was an ordinary candidate.
     fn by_equal_revision(&self, revision: &Revision) -> Option<Rivalry> {
-        let has_changed = !self.other.past.gap.is_subset(&self.from_outside_git);
+        let has_changed = !self.is_match(&self.other.past.gap);
         has_changed.then_some(if revision.is_installed {
             Rivalry::Undecided
         } else {
@@ -149,38 +152,38 @@ impl Pair<'_> {
 
     /// For a revision that only the other source explains. That is a hotfix or a rollback of the other source, or else
     /// someone has once deployed the wrong file.
-    fn by_revision_of_other(&self, at: &AtRevision, is_rolled_back: bool) -> Option<Rivalry> {
-        let mut equal_revisions =
-            self.other.past.revisions.iter().filter(|one| one.revision.change.is_subset(&self.from_outside_git));
-        let explains_both = equal_revisions.any(|one| self.has_other_matched(one));
-        if explains_both && at.has_full_history {
-            return Some(Rivalry::Undecided);
-        }
+    fn by_revision_of_other(&self, at: &AtRevision) -> Rivalry {
+        let is_undecided = at.has_full_history && (self.looks_like_hotfix(&at.revision) || self.has_other_had_values());
+        if is_undecided { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) }
+    }
 
+    /// A deploy of the wrong file is more likely if the sizes have changed since the revision, or if several settings have
+    /// and one of them names the chosen source, as `REGION=eu` does.
+    fn looks_like_hotfix(&self, revision: &Revision) -> bool {
         // What both sources have changed since says nothing about them.
-        let mut change = &(&at.revision.change & &self.other.past.gap) - &self.from_outside_git;
-        change.retain(|field| field.is_fact() || field.is_size());
-        let has_same_sizes = !change.iter().any(Field::is_size);
+        let change = &(&revision.change & &self.other.past.gap) - &self.from_outside_git;
+        let has_other_sizes = change.iter().any(Field::is_size);
+        let has_several_facts = change.iter().filter(|field| field.is_fact()).count() > 1;
 
-        let facts = &at.revision.changed_facts;
-        let is_named = self.names_chosen(facts) || !has_same_sizes && self.names_other(facts);
-        let is_beyond_hotfix = !has_same_sizes && change.len() > MAX_HOTFIX_FIELDS && !is_rolled_back;
-        if is_beyond_hotfix || is_named && change.len() > 1 {
-            return None;
-        }
+        let looks_like_mix_up = has_other_sizes || has_several_facts && self.names_chosen(&revision.changed_facts);
+        !looks_like_mix_up
+    }
 
-        let may_be_hotfix = has_same_sizes && at.has_full_history;
-        Some(if may_be_hotfix { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) })
+    /// Whether the other source has also matched a revision with the installed values.
+    fn has_other_had_values(&self) -> bool {
+        let mut with_installed_values =
+            self.other.past.revisions.iter().filter(|at| self.is_match(&at.revision.change));
+        with_installed_values.any(|at| self.has_other_matched(at))
     }
 
     /// Every revision that Helm has kept may have reused values that the other source had before it.
     fn by_dropped_revisions(&self) -> Option<Rivalry> {
         let past = &self.other.past;
-        let is_unchanged = past.revisions.iter().all(|at| at.revision.change.is_subset(&self.from_outside_git));
-        let has_matched = past.gaps_since_install.iter().any(|gap| gap.is_subset(&self.from_outside_git));
+        let is_unchanged = past.revisions.iter().all(|at| self.is_match(&at.revision.change));
+        let has_matched = past.gaps_since_install.iter().any(|gap| self.is_match(gap));
         let oldest = past.revisions.last().filter(|oldest| !oldest.is_added_later)?;
 
-        let may_be_reused = is_unchanged && has_matched && self.is_one_commit_away();
+        let may_be_reused = is_unchanged && has_matched && !self.is_match(&past.gap);
         may_be_reused.then_some(Rivalry::HadRevision(oldest.revision.number))
     }
 
