@@ -73,10 +73,8 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
-    /// `other` is one commit away from the installed values, and that commit may wait for its deploy.
-    ShallowClone {
-        other: String,
-    },
+    /// Another source may have had the live values, and a change that waits for its deploy.
+    ShallowClone,
     PodLabelsDiffer {
         origin: String,
     },
@@ -137,7 +135,7 @@ impl Doubt {
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
             | Self::RevisionOfOtherSource { .. }
-            | Self::ShallowClone { .. }
+            | Self::ShallowClone
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
@@ -167,9 +165,9 @@ impl Doubt {
         if is_accepted { Weight::Unverified } else { Weight::Refuse }
     }
 
-    /// Whether another values file or helmfile environment may be the source, so that a declaration ends the doubt.
+    /// Whether another file or helmfile environment may be the source, so that a declaration ends the doubt.
     pub(crate) const fn is_about_rival(&self) -> bool {
-        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::ShallowClone { .. })
+        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::ShallowClone)
     }
 
     pub(crate) const fn is_about_rendering(&self) -> bool {
@@ -222,12 +220,9 @@ impl fmt::Display for Doubt {
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
             }
-            Self::ShallowClone { other } => {
-                write!(
-                    f,
-                    "this shallow clone does not show whether {other} had the installed values at the last deploy"
-                )
-            }
+            Self::ShallowClone => f.write_str(
+                "this shallow clone does not show whether another source was deployed; run `git fetch --unshallow`",
+            ),
             Self::PodLabelsDiffer { origin } => {
                 write!(f, "{origin} renders pod labels that the live workload does not have")
             }
@@ -355,7 +350,7 @@ mod tests {
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
-    #[case(Doubt::ShallowClone { other: x() }, NEVER)]
+    #[case(Doubt::ShallowClone, NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]

@@ -9,11 +9,11 @@ use super::git_commits::RemoteBranch;
 use crate::program;
 
 /// With these, a fetch only adds objects. Moving the remote-tracking branch would defeat `git push --force-with-lease`.
-const ONLY_OBJECTS: [&str; 5] =
+pub(super) const ONLY_OBJECTS: [&str; 5] =
     ["--refmap=", "--no-write-fetch-head", "--no-tags", "--no-recurse-submodules", "--no-auto-gc"];
 
 /// ssh asks its askpass program in place of the terminal, and that program gives no answer.
-const WITHOUT_PROMPTS: [(&str, &str); 5] = [
+pub(super) const WITHOUT_PROMPTS: [(&str, &str); 5] = [
     ("GIT_TERMINAL_PROMPT", "0"),
     ("GIT_ASKPASS", ""),
     ("GCM_INTERACTIVE", "never"),

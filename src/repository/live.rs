@@ -185,6 +185,15 @@ impl LiveSource {
         times.filter_map(|time| string(time).parse().ok()).max().unwrap_or(Timestamp::MIN)
     }
 
+    /// The time of the first deploy that may have given the workload its present values. A release can reuse old ones.
+    pub(crate) fn values_deployed_since(&self) -> Timestamp {
+        let Some(release) = &self.release else { return self.deployed_at() };
+
+        let earlier = json::items(&release["earlier"]).iter().map(|revision| &revision["deployedAt"]);
+        let times = earlier.chain([&release["installedAt"]]).filter_map(|time| string(time).parse().ok());
+        times.fold(self.deployed_at(), Timestamp::min)
+    }
+
     /// The name under which `.kapr.yaml` has the workload's release.
     pub(crate) fn release_key(&self) -> Option<String> {
         if self.is_installed_by_helm() {

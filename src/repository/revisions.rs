@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
@@ -14,12 +15,16 @@ use super::git::{LoggedCommit, split_log, split_nul};
 use super::git_commits::RemoteBranch;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
-use crate::program;
+use super::render::tool::Tools;
+use super::unshallow::{FullHistory, git_in};
 
 /// The most changes of the same files that are read.
 const MAX_CHANGES: usize = 10;
 /// The most commits whose changed files are listed.
 const MAX_COMMITS: usize = 200;
+
+/// The remote of a clone that does not know its default branch.
+const USUAL_REMOTE: &str = "origin";
 
 /// The options of `git log` that select a kind of change.
 const MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=M"];
@@ -41,6 +46,9 @@ pub(crate) struct DeployedBranch {
     root: PathBuf,
     checkout: Option<String>,
     tip: Option<String>,
+    remote: Option<String>,
+    /// What the remote has added to a shallow clone.
+    full_history: Option<Arc<FullHistory>>,
     /// The YAML files that differ from the checkout, as the tip has them.
     pub contents: Edits,
     changes: Memo<Vec<String>, Arc<[Change]>>,
@@ -49,6 +57,7 @@ pub(crate) struct DeployedBranch {
     /// The commits that have added or renamed files.
     arrivals: OnceLock<Vec<Change>>,
     is_shallow: OnceLock<bool>,
+    unshallowed: OnceLock<Option<Arc<Self>>>,
     commits_by_time: Memo<Timestamp, Option<String>>,
     /// For a commit, the names that it has for the files that have been renamed since.
     former_names: Memo<String, Arc<BTreeMap<String, String>>>,
@@ -79,7 +88,8 @@ impl Revisions {
         let tip = self.default_branch.as_ref().and_then(|default| match name {
             Some(name) => {
                 let reference = format!("refs/remotes/{}/{name}", default.remote);
-                git(&self.root, &["show-ref", "--verify", "--hash", &reference]).map(|id| id.trim().to_owned())
+                output_of(git_in(&self.root), &["show-ref", "--verify", "--hash", &reference])
+                    .map(|id| id.trim().to_owned())
             }
             None => Some(default.commit.clone()),
         });
@@ -89,6 +99,7 @@ impl Revisions {
             root: self.root.clone(),
             checkout: self.checkout.clone(),
             tip: tip.or_else(|| self.checkout.clone()),
+            remote: self.default_branch.as_ref().map(|default| default.remote.clone()),
             contents: contents.unwrap_or_default(),
             ..DeployedBranch::default()
         }
@@ -97,7 +108,7 @@ impl Revisions {
     /// A file that only the checkout has is left out, because it may be a deployed one under a new name.
     fn diff(&self, tip: &str, checkout: &str) -> Option<Edits> {
         let arguments = ["diff-tree", "-r", "-z", "--no-renames", "--diff-filter=MD", tip, checkout, "--"];
-        let listed = git(&self.root, &arguments)?;
+        let listed = output_of(git_in(&self.root), &arguments)?;
 
         // Each change is `:OLD-MODE NEW-MODE OLD-ID …` and then its path.
         let mut blobs = BTreeMap::new();
@@ -183,17 +194,45 @@ impl DeployedBranch {
         self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at) || self.commit_at(at).is_some()
     }
 
-    pub(crate) fn is_shallow(&self) -> bool {
-        let arguments = ["rev-parse", "--is-shallow-repository"];
-        self.tip.is_some()
-            && *self.is_shallow.get_or_init(|| git(&self.root, &arguments).is_some_and(|text| text.trim() == "true"))
+    /// Whether the clone is shallow, and starts after that time.
+    pub(crate) fn is_cut_off_after(&self, at: Timestamp) -> bool {
+        let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
+        self.tip.is_some() && *self.is_shallow.get_or_init(ask) && !self.reaches_back_to(at)
+    }
+
+    /// The same branch with the history that a shallow clone lacks. `None` if that cannot be downloaded.
+    pub(crate) fn unshallowed(&self, tools: &Tools) -> Option<Arc<Self>> {
+        self.unshallowed.get_or_init(|| self.with_full_history(tools).map(Arc::new)).clone()
+    }
+
+    fn with_full_history(&self, tools: &Tools) -> Option<Self> {
+        let tip = self.id_of(self.tip.as_deref()?)?;
+        let checkout = self.id_of(self.checkout.as_deref()?)?;
+
+        let oldest = self.git(&["rev-list", "--max-parents=0", &tip, &checkout, "--"])?;
+        let oldest = oldest.lines().map(str::to_owned).collect();
+        let remote = self.remote.as_deref().unwrap_or(USUAL_REMOTE);
+        let full_history = FullHistory::download(tools, &self.root, remote, &oldest)?;
+
+        Some(Self {
+            root: self.root.clone(),
+            checkout: Some(checkout),
+            tip: Some(tip),
+            full_history: Some(full_history),
+            contents: self.contents.clone(),
+            ..Self::default()
+        })
+    }
+
+    fn id_of(&self, commit: &str) -> Option<String> {
+        self.git(&["rev-parse", "--verify", commit]).map(|id| id.trim().to_owned())
     }
 
     fn commit_at(&self, at: Timestamp) -> Option<String> {
         let tip = self.tip.as_deref().filter(|_| at > Timestamp::UNIX_EPOCH)?;
         self.commits_by_time.get_or_compute(at, || {
             let limit = format!("--min-age={}", at.as_second());
-            let listed = git(&self.root, &["rev-list", "--max-count=1", "--first-parent", &limit, tip, "--"])?;
+            let listed = self.git(&["rev-list", "--max-count=1", "--first-parent", &limit, tip, "--"])?;
             listed.lines().next().map(str::to_owned)
         })
     }
@@ -203,7 +242,7 @@ impl DeployedBranch {
             let tip = self.tip.as_deref().unwrap_or(commit);
             let arguments =
                 ["diff-tree", "-r", "-z", "--find-renames", "--diff-filter=R", "--name-status", commit, tip];
-            let listed = git(&self.root, &arguments).unwrap_or_default();
+            let listed = self.git(&arguments).unwrap_or_default();
 
             // Each rename is its score, the old path and the new one.
             let fields = split_nul(&listed).collect::<Vec<_>>();
@@ -235,7 +274,7 @@ impl DeployedBranch {
 
     fn text_of(&self, commit: &str, file: &str) -> Arc<str> {
         let name = format!("{commit}:{file}");
-        let read = || git(&self.root, &["cat-file", "--filters", &name]).unwrap_or_default().into();
+        let read = || self.git(&["cat-file", "--filters", &name]).unwrap_or_default().into();
         self.texts.get_or_compute(name.clone(), read)
     }
 
@@ -250,14 +289,21 @@ impl DeployedBranch {
         arguments.extend(["--name-only", "--no-follow", &limit, tip, "--"]);
         arguments.extend(paths.iter().map(String::as_str));
 
-        let log = git(&self.root, &arguments).unwrap_or_default();
+        let log = self.git(&arguments).unwrap_or_default();
         split_log(&log).into_iter().filter_map(parse_change).collect()
+    }
+
+    fn git(&self, arguments: &[&str]) -> Option<String> {
+        let mut command = git_in(&self.root);
+        if let Some(history) = &self.full_history {
+            history.apply_to(&mut command);
+        }
+        output_of(command, arguments)
     }
 }
 
-fn git(root: &Path, arguments: &[&str]) -> Option<String> {
-    let mut command = program::command("git");
-    command.arg("-C").arg(root).args(arguments).stdin(std::process::Stdio::null());
+fn output_of(mut command: Command, arguments: &[&str]) -> Option<String> {
+    command.args(arguments).stdin(Stdio::null());
     let output = command.output().ok().filter(|output| output.status.success())?;
     String::from_utf8(output.stdout).ok()
 }

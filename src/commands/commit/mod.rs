@@ -138,7 +138,7 @@ pub struct CommitArgs {
     /// Allow an edit that also changes other environments or containers, or that a script may overwrite
     #[arg(long)]
     pub allow_shared: bool,
-    /// Do not download charts or remote kustomize bases
+    /// Do not download charts, remote kustomize bases or git history
     #[arg(long)]
     pub offline: bool,
     /// Timeout for each run of kubectl kustomize or helm
@@ -207,7 +207,12 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
         output::print(session, &git, &[], &unread, None, String::new)?;
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
-    let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..tools_for(session).await };
+    let tools = Tools {
+        timeout: args.render_timeout,
+        is_offline: args.offline,
+        fetches_history: true,
+        ..tools_for(session).await
+    };
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
     let reader = BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?;

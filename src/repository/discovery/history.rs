@@ -37,6 +37,23 @@ impl<'a> DeployHistory<'a> {
         Self { files: &catalog.files, branch, deployed_at: live.deployed_at() }
     }
 
+    /// For a choice between sources. It downloads the history that a shallow clone lacks, if it can.
+    pub(crate) fn whole(subject: Subject<'a>) -> Self {
+        let of_clone = Self::of(subject);
+        if !of_clone.is_cut_off(subject) {
+            return of_clone;
+        }
+
+        let branch = of_clone.branch.unshallowed(&subject.catalog.renderer.tools).unwrap_or(of_clone.branch);
+        Self { branch, ..of_clone }
+    }
+
+    /// Whether a shallow clone may hide that another source had the live values. An owner names its source.
+    pub(crate) fn is_cut_off(&self, Subject { live, .. }: Subject<'_>) -> bool {
+        let since = live.values_deployed_since().checked_sub(DEPLOY_DELAY).unwrap_or(Timestamp::MIN);
+        live.owners.is_empty() && self.branch.is_cut_off_after(since)
+    }
+
     /// The files at the tip of the branch. The cluster has no edit of the checked-out branch yet.
     pub(crate) fn tip(&self) -> Snapshot<'_> {
         Snapshot { files: self.files, edits: &self.branch.contents }

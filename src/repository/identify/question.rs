@@ -133,9 +133,10 @@ fn confirming_question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nami
         .filter(|source| source.basis == Basis::Guess && !source.doubts.is_empty())?;
 
     if guessed.doubts.only(|doubt| !doubt.is_about_rival()).is_empty() {
-        return match guessed.resolved.leaf.helmfile() {
-            Some(_) => Some(Question::Environment { choices: Vec::new() }),
-            None => release_question(sought, snapshot),
+        return match &guessed.resolved.leaf {
+            Build::Helm(helm) if helm.helmfile.is_some() => Some(Question::Environment { choices: Vec::new() }),
+            Build::Helm(_) => release_question(sought, snapshot),
+            _ => Some(Question::File { owner: None, choices: Vec::new() }),
         };
     }
 

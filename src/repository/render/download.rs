@@ -1,5 +1,6 @@
 //! Downloads of charts, once for each command, with the user's own helm and git and their logins.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use crate::manifest::path::json_documents;
 use crate::repository::discovery::owner::repository_name;
 use crate::repository::json::{items, string};
 use crate::repository::memo::Memo;
+use crate::repository::unshallow::FullHistory;
 
 /// Keeps helm from changing the user's cache of repository indexes.
 const OWN_CACHE: &str = "--repository-cache=cache";
@@ -28,6 +30,8 @@ pub struct Downloads {
     charts: Memo<ChartSource, Result<Arc<Kept>, String>>,
     /// By the name of a chart.
     repositories: Memo<String, Vec<String>>,
+    /// By the oldest commits of a shallow clone.
+    pub(in crate::repository) histories: Memo<BTreeSet<String>, Option<Arc<FullHistory>>>,
 }
 
 #[derive(Debug)]

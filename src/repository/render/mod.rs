@@ -87,7 +87,7 @@ enum Cached {
 
 #[derive(Debug)]
 pub struct Renderer {
-    tools: Tools,
+    pub(super) tools: Tools,
     scratch: TempDir,
     /// The cached inputs of each build.
     inputs: Memo<u64, Arc<Inputs>>,
@@ -313,7 +313,7 @@ fn is_new_input(files: &Files, build: &Build, inputs: &Inputs, file: &String) ->
 }
 
 /// A scratch directory. It may hold the values of a Helm release or a private chart, which can be secret.
-fn private_directory() -> io::Result<TempDir> {
+pub(super) fn private_directory() -> io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
     #[cfg(unix)]
     builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));

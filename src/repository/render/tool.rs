@@ -69,6 +69,8 @@ pub struct Tools {
     pub timeout: Duration,
     /// Do not download charts or remote bases.
     pub is_offline: bool,
+    /// Download the history that a shallow clone lacks, if the choice of a source depends on it.
+    pub fetches_history: bool,
     /// The files may be someone else's, so no other repository on this machine is read, and no plugin with unknown paths runs.
     pub is_untrusted: bool,
     /// Those of the cluster.
@@ -88,6 +90,7 @@ impl Default for Tools {
             helm,
             timeout: Duration::from_mins(1),
             is_offline: false,
+            fetches_history: false,
             is_untrusted: false,
             capabilities: Arc::default(),
             cancelled: Arc::default(),
@@ -141,11 +144,15 @@ impl Tools {
     }
 
     /// Runs git in a scratch repository, with the user's configuration and credentials.
-    pub(super) fn git(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
+    pub(crate) fn git(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
         let mut command = crate::program::command("git");
         // In a hook, these name the user's repository.
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
         command.args(["-c", "core.hooksPath=/dev/null"]);
+        self.run_git(command, directory, args)
+    }
+
+    pub(crate) fn run_git(&self, command: Command, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
         self.run("git", command, directory, args, CAUSES)
     }
 

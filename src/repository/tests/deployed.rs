@@ -271,17 +271,22 @@ fn with_level(level: &str) -> String {
     WEB.replace("image: log", &format!("image: log\n        env: [{{name: LEVEL, value: {level}}}]"))
 }
 
-#[rstest]
-#[case::after_the_deploy(AFTER, None)]
-#[case::before_the_deploy(BEFORE, Some("us/web.yaml"))]
-fn a_manifest_is_compared_in_each_revision_since_the_deploy(#[case] date: &str, #[case] expected: Option<&str>) {
+/// Both environments have had the live manifest, until a commit at that date has changed `eu/web.yaml`.
+pub(super) fn manifests(changed_at: &str) -> WorkTree {
     let mut tree = WorkTree::new(&[("us/web.yaml", &with_level("info"))]).without_tools();
     tree.live.workload = json_documents(&with_level("info")).remove(0);
     tree.live.workload["metadata"]["creationTimestamp"] = json!(DEPLOYED_AT);
     git(&tree, LONG_BEFORE, &["init", "--quiet"]);
     commit(&mut tree, LONG_BEFORE, "eu/web.yaml", &with_level("info"));
 
-    commit(&mut tree, date, "eu/web.yaml", &with_level("debug"));
+    commit(&mut tree, changed_at, "eu/web.yaml", &with_level("debug"));
+    tree
+}
 
+#[rstest]
+#[case::after_the_deploy(AFTER, None)]
+#[case::before_the_deploy(BEFORE, Some("us/web.yaml"))]
+fn a_manifest_is_compared_in_each_revision_since_the_deploy(#[case] date: &str, #[case] expected: Option<&str>) {
+    let tree = manifests(date);
     assert_eq!(source(&tree).as_deref(), expected);
 }

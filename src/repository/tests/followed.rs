@@ -8,7 +8,7 @@ use super::*;
 
 /// What happens to a release that was installed from `eu.yaml`. The steps are two days apart.
 #[derive(Clone, Copy)]
-enum Step {
+pub(super) enum Step {
     /// A commit replaces this text in `eu.yaml`.
     Eu(Edit),
     /// The same in `us.yaml`.
@@ -24,44 +24,42 @@ enum Step {
     Churn,
     /// A commit that changes neither file.
     Unrelated,
-    /// The clone has only the last commit.
-    Shallow,
 }
 
 #[derive(Clone, Copy)]
-struct Edit {
+pub(super) struct Edit {
     old: &'static str,
     new: &'static str,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Outcome {
+pub(super) enum Outcome {
     Verified(String),
     Doubted(String),
     Asked,
 }
 
-use Step::{Churn, Deploy, Eu, Move, Rollback, Set, Shallow, Unrelated, Us};
+use Step::{Churn, Deploy, Eu, Move, Rollback, Set, Unrelated, Us};
 
-const ADD: Edit = Edit { old: "replicas", new: "cache: true\nreplicas" };
+pub(super) const ADD: Edit = Edit { old: "replicas", new: "cache: true\nreplicas" };
 const REMOVE: Edit = Edit { old: "cache: true\n", new: "" };
-const CHANGE: Edit = Edit { old: "www", new: "shop" };
-const NAME_EU: Edit = Edit { old: "www", new: "eu" };
-const NAME_US: Edit = Edit { old: "www", new: "us" };
-const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
-const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
+pub(super) const CHANGE: Edit = Edit { old: "www", new: "shop" };
+pub(super) const NAME_EU: Edit = Edit { old: "www", new: "eu" };
+pub(super) const NAME_US: Edit = Edit { old: "www", new: "us" };
+pub(super) const SCALE: Edit = Edit { old: "replicas: 2", new: "replicas: 9" };
+pub(super) const TAG: Edit = Edit { old: "replicas", new: "image: {tag: v7}\nreplicas" };
 const DEBUG: Edit = Edit { old: "replicas", new: "log: debug\ntrace: true\nsampling: 1\nreplicas" };
 const DEBUG_US: Edit = Edit { old: "www", new: "us\nlog: debug" };
 const DEBUG_LARGE: Edit = Edit { old: "replicas: 2", new: "log: debug\ntrace: true\nreplicas: 9" };
 const SAME: Edit = Edit { old: "site", new: "site" };
 const HELMFILE: &str = "helmfile.yaml.gotmpl";
-const DEPLOY: Step = Deploy("eu.yaml");
+pub(super) const DEPLOY: Step = Deploy("eu.yaml");
 
-fn verified(environment: &str) -> Outcome {
+pub(super) fn verified(environment: &str) -> Outcome {
     Outcome::Verified(environment.to_owned())
 }
 
-fn doubted(environment: &str) -> Outcome {
+pub(super) fn doubted(environment: &str) -> Outcome {
     Outcome::Doubted(environment.to_owned())
 }
 
@@ -92,10 +90,6 @@ fn play(tree: &mut WorkTree, steps: &[Step]) {
             }
             Unrelated => {
                 commit(tree, &date, "README.md", &date);
-                continue;
-            }
-            Shallow => {
-                git(tree, &date, &["fetch", "--quiet", "--depth=1", "--update-shallow", "."]);
                 continue;
             }
             Deploy(file) => texts[file].clone(),
@@ -135,7 +129,7 @@ fn churn(tree: &mut WorkTree, date: &str, texts: &BTreeMap<&str, String>) {
     }
 }
 
-fn plain_helm(steps: &[Step]) -> WorkTree {
+pub(super) fn plain_helm(steps: &[Step]) -> WorkTree {
     let mut tree = release(INSTALLED);
     play(&mut tree, steps);
     tree
@@ -148,7 +142,7 @@ fn helmfile_with_site(environment: &str, site: &str) -> String {
     text.replace("NAME", environment).replace("SITE", site)
 }
 
-fn helmfile(steps: &[Step]) -> WorkTree {
+pub(super) fn helmfile(steps: &[Step]) -> WorkTree {
     helmfile_with_tools(steps).without_tools()
 }
 
@@ -161,7 +155,7 @@ fn helmfile_with_tools(steps: &[Step]) -> WorkTree {
     tree
 }
 
-fn outcome(tree: &WorkTree) -> Outcome {
+pub(super) fn outcome(tree: &WorkTree) -> Outcome {
     let source = match tree.identify() {
         Ok(source) => source,
         Err(PlacementError::Ambiguous { .. }) => return Outcome::Asked,
@@ -195,17 +189,13 @@ fn outcome(tree: &WorkTree) -> Outcome {
 #[case::a_larger_hotfix_with_the_other_sizes(&[Us(DEBUG_LARGE), DEPLOY, Set(DEBUG_LARGE)], doubted("us"))]
 #[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)], doubted("us"))]
 #[case::only_the_other_is_reverted(&[DEPLOY, Eu(ADD), Us(ADD), DEPLOY, Us(REMOVE), Rollback], doubted("us"))]
-#[case::a_rollback_in_a_shallow_clone(&[DEPLOY, Eu(ADD), DEPLOY, Rollback, Unrelated, Shallow], doubted("us"))]
-#[case::a_hotfix_in_a_shallow_clone(&[Us(CHANGE), DEPLOY, Set(CHANGE), Unrelated, Shallow], doubted("us"))]
-#[case::an_undeployed_setting_in_a_shallow_clone(&[DEPLOY, Eu(ADD), Shallow], doubted("us"))]
-#[case::an_undeployed_change_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Shallow], doubted("us"))]
 fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Outcome) {
     assert_eq!(outcome(&plain_helm(steps)), want);
     assert_eq!(outcome(&helmfile(steps)), want);
 }
 
-/// `us.yaml` has, or has had, the values of a revision. In the two doubted cases, kapr sees the same as in `reused_values`
-/// and `a_hotfix_in_a_shallow_clone`.
+/// `us.yaml` has, or has had, the values of a revision. In the doubted cases, kapr sees the same as in `reused_values` and
+/// `a_larger_hotfix_with_the_other_sizes`.
 #[rstest]
 #[case::a_changed_setting(&[DEPLOY, Eu(CHANGE), DEPLOY], verified("eu"))]
 #[case::a_new_setting(&[DEPLOY, Eu(ADD), DEPLOY], verified("eu"))]
@@ -219,13 +209,8 @@ fn another_environment_is_not_verified(#[case] steps: &[Step], #[case] want: Out
 #[case::a_hotfix_that_was_undone(&[Us(CHANGE), DEPLOY, Set(CHANGE), DEPLOY], verified("eu"))]
 #[case::many_commits(&[DEPLOY, Eu(CHANGE), DEPLOY, Churn], verified("eu"))]
 #[case::many_commits_to_a_superset(&[Us(ADD), DEPLOY, Churn], verified("eu"))]
-#[case::its_name_in_a_shallow_clone(&[DEPLOY, Eu(NAME_EU), Eu(ADD), DEPLOY, Shallow], doubted("eu"))]
-#[case::three_changes_in_a_shallow_clone(&[DEPLOY, Eu(CHANGE), Eu(ADD), Eu(SCALE), DEPLOY, Shallow], doubted("eu"))]
-#[case::a_shallow_clone_from_before_the_deploy(&[Us(ADD), DEPLOY, Shallow], verified("eu"))]
-#[case::the_other_name_in_a_shallow_clone(&[DEPLOY, Us(NAME_US), Shallow], verified("eu"))]
-#[case::other_sizes_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Us(ADD), Shallow], verified("eu"))]
 #[case::an_unchanged_deploy(&[DEPLOY, Us(ADD), DEPLOY], doubted("eu"))]
-#[case::a_shallow_clone(&[DEPLOY, Eu(CHANGE), DEPLOY, Shallow], doubted("eu"))]
+#[case::a_first_deploy_of_the_wrong_file(&[Us(DEBUG_LARGE), Deploy("us.yaml"), DEPLOY], doubted("eu"))]
 fn the_source_is_not_refused(#[case] steps: &[Step], #[case] want: Outcome) {
     assert_eq!(outcome(&plain_helm(steps)), want);
     assert_eq!(outcome(&helmfile(steps)), want);
@@ -235,7 +220,6 @@ fn the_source_is_not_refused(#[case] steps: &[Step], #[case] want: Outcome) {
 #[case::a_rollback(&[DEPLOY, Eu(ADD), DEPLOY, Rollback])]
 #[case::a_hotfix(&[Us(CHANGE), DEPLOY, Set(CHANGE)])]
 #[case::reused_values(&[DEPLOY, Eu(ADD), Set(TAG)])]
-#[case::an_undeployed_change_in_a_shallow_clone(&[Us(SCALE), DEPLOY, Eu(CHANGE), Shallow])]
 fn the_source_can_be_declared(#[case] steps: &[Step]) {
     let mut tree = plain_helm(steps);
     declare(&mut tree, "eu.yaml");
@@ -267,22 +251,6 @@ fn a_file_that_the_release_has_left_behind_cannot_be_declared() {
     let mut tree = helmfile(&steps);
     tree.options.naming.declaration = Some(Declaration::Environment("us".to_owned()));
     assert!(matches!(tree.identify(), Err(PlacementError::OtherEnvironment { .. })));
-}
-
-/// Nothing shows whether the setting that `us.yaml` lacks is a hotfix.
-#[test]
-fn a_declaration_that_lacks_a_live_setting_is_not_verified() {
-    let steps = [DEPLOY, Eu(ADD), DEPLOY, Unrelated, Shallow];
-
-    let mut tree = plain_helm(&steps);
-    declare(&mut tree, "us.yaml");
-    let mut other = helmfile(&steps);
-    other.options.naming.declaration = Some(Declaration::Environment("us".to_owned()));
-
-    for tree in [tree, other] {
-        let doubts = tree.identify().unwrap().doubts.into_iter().collect::<Vec<_>>();
-        assert!(doubts.contains(&doubt::Doubt::DeclarationDiffers { fields: "cache".to_owned() }), "{doubts:?}");
-    }
 }
 
 #[rstest]

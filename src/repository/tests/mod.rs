@@ -32,6 +32,7 @@ mod remote_charts;
 mod render_cache;
 mod saved_overlays;
 mod setups;
+mod shallow;
 mod shared_paths;
 mod sizes;
 mod sparse_values;

@@ -15,7 +15,7 @@ pub(super) fn declare(tree: &mut WorkTree, file: &str) {
     tree.options.naming.declaration = Some(Declaration::Release(release));
 }
 
-/// As after `helm rollback`, or in a shallow clone, no recent commit explains that setting.
+/// As after `helm rollback`, no recent commit explains that setting.
 #[test]
 fn a_setting_that_the_release_lacks_does_not_select_another_environment() {
     let mut tree = release(&other_environment());

@@ -34,7 +34,7 @@ pub(crate) struct Past {
     pub(super) revisions: Vec<AtRevision>,
     /// How each version since the installation differs from the installed values, if Helm has dropped revisions.
     pub(super) gaps_since_install: Vec<Gap>,
-    /// The clone is shallow, and starts after the last deploy.
+    /// The clone is shallow, and the older versions could not be downloaded.
     pub(super) is_cut_off: bool,
 }
 
@@ -133,7 +133,7 @@ impl Past {
         let Some((installed, release)) = installed_values(subject, snapshot).zip(subject.live.release.as_ref()) else {
             return Self::default();
         };
-        let history = DeployHistory::of(subject);
+        let history = DeployHistory::whole(subject);
         let mut versions = Versions { snapshot, values_in, known: BTreeMap::new() };
 
         let mut revisions = Vec::new();
@@ -167,14 +167,13 @@ impl Past {
         let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();
         let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
         let gap = gap(&recent[0], installed.config);
-        let is_cut_off = !revisions[0].has_full_history && history.branch.is_shallow();
         Self {
             name: source.name.to_owned(),
             sizes: size_fit(installed, &recent),
             gap,
             revisions,
             gaps_since_install,
-            is_cut_off,
+            is_cut_off: history.is_cut_off(subject),
         }
     }
 }

@@ -243,8 +243,12 @@ pub(crate) fn installed_values<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>)
 
 /// Whether a file has exactly the installed values, or had them in a revision that may have been deployed.
 pub(super) fn is_or_was_identical(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &String) -> bool {
-    let revisions = DeployHistory::of(subject).deployable(std::slice::from_ref(file));
-    revisions.iter().chain([snapshot.edits]).any(|revision| is_identical_in(subject, revision, file))
+    if is_identical_in(subject, snapshot.edits, file) {
+        return true;
+    }
+
+    let revisions = DeployHistory::whole(subject).deployable(std::slice::from_ref(file));
+    revisions.iter().any(|revision| is_identical_in(subject, revision, file))
 }
 
 /// The values files that have changed since the release was deployed, in each version from then on.
@@ -254,7 +258,7 @@ pub(crate) fn former_versions<'a>(subject: Subject<'a>, installed: InstalledValu
     }
 
     let files = &subject.catalog.files;
-    let history = DeployHistory::of(subject);
+    let history = DeployHistory::whole(subject);
     let mut changed = history.branch.changed_since(subject.live.deployed_at());
     changed.retain(|file| subject.catalog.may_be_values(file) && !files.is_default_values(file));
 
@@ -289,7 +293,7 @@ pub(crate) fn prefer_identical<'a, T>(
     values_of: impl Fn(&T, Snapshot<'_>) -> Value,
 ) {
     let Some(installed) = installed_values(sought.subject, snapshot).filter(|_| candidates.len() > 1) else { return };
-    let history = DeployHistory::of(sought.subject);
+    let history = DeployHistory::whole(sought.subject);
 
     let mut all = Vec::new();
     for candidate in candidates.iter() {

@@ -11,7 +11,7 @@
 //! | has those sizes, but one fact contradicts it | a doubt |
 //! | has matched an earlier revision in any other way | a doubt |
 //! | has had the installed values before the oldest revision that Helm has kept | a doubt |
-//! | only adds settings or differs in one, and the clone starts after that change | a doubt |
+//! | may have had them before the start of a shallow clone whose history cannot be downloaded | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
 //! lies between two revisions of the chosen source. The number of differing fields excuses none, because `--set` can change
@@ -30,17 +30,18 @@ pub(super) enum Rivalry {
     Undecided,
     /// It has matched the revision with this number.
     HadRevision(u64),
-    /// Its difference from the release may be a change that waits for its deploy.
-    UndatedChange,
     /// Only it has the installed sizes, but a fact has contradicted it in every revision.
     OnlySizes,
+    /// Its difference from the release may be a change that waits for its deploy.
+    UndatedChange,
 }
 
 impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
         let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
-        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_undated_change(), pair.by_sizes()]
+        let by_shallow_clone = other.past.is_cut_off.then_some(Self::UndatedChange);
+        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_sizes(), by_shallow_clone]
             .into_iter()
             .flatten()
             .min()
@@ -48,8 +49,8 @@ impl Rivalry {
 
     /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
     /// because a hotfix may have set them.
-    pub(super) fn may_be_declared(self) -> bool {
-        self != Self::OnlySizes
+    pub(super) const fn may_be_declared(self) -> bool {
+        matches!(self, Self::Undecided | Self::HadRevision(_))
     }
 
     /// `None` if kapr must ask instead.
@@ -57,7 +58,7 @@ impl Rivalry {
         match self {
             Self::Undecided => None,
             Self::HadRevision(revision) => Some(Doubt::RevisionOfOtherSource { other, revision }),
-            Self::UndatedChange => Some(Doubt::ShallowClone { other }),
+            Self::UndatedChange => Some(Doubt::ShallowClone),
             Self::OnlySizes => Some(Doubt::SizesOfOtherSource { other }),
         }
     }
@@ -187,22 +188,6 @@ impl Pair<'_> {
         may_be_reused.then_some(Rivalry::HadRevision(oldest.revision.number))
     }
 
-    fn by_undated_change(&self) -> Option<Rivalry> {
-        (self.other.past.is_cut_off && self.is_one_commit_away()).then_some(Rivalry::UndatedChange)
-    }
-
-    /// Whether the other source only adds settings to the installed values, or differs in one that names no environment.
-    fn is_one_commit_away(&self) -> bool {
-        let gap = &self.other.past.gap - &self.from_outside_git;
-        let only_adds =
-            gap.iter().all(|field| matches!(field, Field::Fact(name) if !self.other.live.contains_key(name)));
-        let has_sizes = matches!(self.other.past.sizes, SizeFit::Installed { .. });
-        let has_one_other_fact = has_sizes && gap.len() == 1 && gap.iter().all(Field::is_fact);
-
-        let is_named = self.names_chosen(self.other) || self.names_other(self.other);
-        !gap.is_empty() && (only_adds || has_one_other_fact) && !is_named
-    }
-
     /// A fact that contradicts both sources does not count.
     fn by_sizes(&self) -> Option<Rivalry> {
         let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&self.chosen.past.sizes, &self.other.past.sizes)
@@ -214,8 +199,7 @@ impl Pair<'_> {
             [] => Some(Rivalry::Undecided),
             [field] => {
                 let live = self.other.live.get(field).map_or("", String::as_str);
-                let rivalry = if self.other.past.is_cut_off { Rivalry::UndatedChange } else { Rivalry::OnlySizes };
-                (!names(live, &self.chosen.past, &self.other.past)).then_some(rivalry)
+                (!names(live, &self.chosen.past, &self.other.past)).then_some(Rivalry::OnlySizes)
             }
             _ => None,
         }
@@ -224,11 +208,6 @@ impl Pair<'_> {
     /// Whether an installed value that `mismatch` contradicts names the chosen source.
     fn names_chosen(&self, mismatch: &Mismatch) -> bool {
         mismatch.contradicted().any(|field| names(&mismatch.live[field], &self.chosen.past, &self.other.past))
-    }
-
-    /// Whether a value that the release contradicts names the other source.
-    fn names_other(&self, mismatch: &Mismatch) -> bool {
-        mismatch.contradicted().any(|field| names(&mismatch.source[field], &self.other.past, &self.chosen.past))
     }
 }
 
