@@ -85,20 +85,18 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "values": release["config"],
         "manifest": release["manifest"],
     });
-    Some(json!({
-        "chart": chart,
-        "config": release["config"],
-        "revision": release["version"],
-        "deployedAt": release["info"]["last_deployed"],
-        "installedAt": release["info"]["first_deployed"],
-        "isRollback": is_rollback(&release["info"]),
-        "installed": installed,
-    }))
+
+    let mut revision = revision_of(&release["config"], &release["version"], &release["info"]);
+    revision["chart"] = chart;
+    revision["installedAt"] = release["info"]["first_deployed"].clone();
+    revision["installed"] = installed;
+    Some(revision)
 }
 
-/// Helm records a rollback only in the description of the new revision.
-fn is_rollback(info: &Value) -> bool {
-    info["description"].as_str().is_some_and(|text| text.starts_with("Rollback to "))
+/// What kapr keeps of each revision. Helm records a rollback only in the description.
+fn revision_of(config: &Value, number: &Value, info: &Value) -> Value {
+    let is_rollback = info["description"].as_str().is_some_and(|text| text.starts_with("Rollback to "));
+    json!({"config": config, "revision": number, "deployedAt": info["last_deployed"], "isRollback": is_rollback})
 }
 
 /// The last revisions before this one, newest first, as far as Helm has kept them. Their values may contain secrets.
@@ -125,10 +123,7 @@ pub(crate) async fn earlier_revisions(
 
     let mut releases = secrets.into_iter().flatten().filter_map(decode::<Release>).collect::<Vec<_>>();
     releases.sort_by_key(|release| release.version);
-    let newest_first = releases.into_iter().rev().map(|Release { config, info, version }| {
-        json!({"config": config, "revision": version, "deployedAt": info["last_deployed"], "isRollback": is_rollback(&info)})
-    });
-    newest_first.collect()
+    releases.iter().rev().map(|release| revision_of(&release.config, &release.version.into(), &release.info)).collect()
 }
 
 /// The names of the releases in the cluster, or else in the command's namespace. Only metadata is read.

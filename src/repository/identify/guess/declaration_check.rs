@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::lasting_mismatch;
 use super::facts::{Mismatch, facts};
-use super::past::{Compared, Past};
+use super::past::Past;
 use super::release::installed_values;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::Naming;
@@ -115,7 +115,7 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
             let origin = Build::Helm(helm.clone()).label();
             return Finding::Contradicted(contradiction(subject, origin, &own, &other, description));
         }
-        doubt = doubt.or_else(|| spared(&own, &other).filter(|_| concerns_file));
+        doubt = doubt.or_else(|| lacks_settings_of(&own, &other).filter(|_| concerns_file));
     }
 
     if of_last_file.is_empty() {
@@ -125,14 +125,14 @@ fn examine(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &Naming, helm: 
 }
 
 /// For a `declared` source that lacks live values of the `other`, and that only the release's history keeps from a refusal.
-pub(super) fn spared(declared: &Mismatch, other: &Mismatch) -> Option<Doubt> {
+pub(super) fn lacks_settings_of(declared: &Mismatch, other: &Mismatch) -> Option<Doubt> {
     let lacking = declared.live.keys().filter(|field| !other.live.contains_key(*field)).collect::<Vec<_>>();
-    let is_doubted = !lacking.is_empty() && other.leaves_room_for(declared);
+    let is_doubted = !lacking.is_empty() && other.allows_declaring(declared);
     is_doubted.then(|| Doubt::DeclarationDiffers { fields: field_list(lacking) })
 }
 
 fn with_past(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &HelmBuild, mismatch: Mismatch) -> Mismatch {
-    let past = Past::of(subject, snapshot, Compared::files(&helm.files), |then| user_values(then, helm));
+    let past = Past::of_files(subject, snapshot, &helm.files, |then| user_values(then, helm));
     Mismatch { past, ..mismatch }
 }
 

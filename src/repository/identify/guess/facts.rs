@@ -101,7 +101,7 @@ impl Mismatch {
     /// Whether `other`, which the user has declared, fits the cluster worse. That takes less than to choose a source.
     pub(crate) fn refutes(&self, other: &Self) -> bool {
         let fits_better = self.rules_out(other) || self.corrects(other) && !other.corrects(self);
-        fits_better && !self.leaves_room_for(other)
+        fits_better && !self.allows_declaring(other)
     }
 
     fn is_tied_with(&self, other: &Self) -> bool {
@@ -109,7 +109,7 @@ impl Mismatch {
     }
 
     /// Whether the user may name `other`, even if the facts favor this source.
-    pub(crate) fn leaves_room_for(&self, other: &Self) -> bool {
+    pub(crate) fn allows_declaring(&self, other: &Self) -> bool {
         Rivalry::between(self, other).is_some_and(Rivalry::may_be_declared)
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::candidates::select_among;
-use super::declaration_check::{Finding, contradiction, mismatch_of, spared};
+use super::declaration_check::{Finding, contradiction, lacks_settings_of, mismatch_of};
 use super::deployed::lasting_mismatch;
 use super::past::{Compared, Past};
 use super::release::{installed_values, prefer_identical};
@@ -153,7 +153,7 @@ fn select_environment<'a>(
     let has_drifted = candidates.iter().all(|candidate| !candidate.is_consistent);
     let mut doubts = Doubts::default().with(has_drifted.then(|| drift(first)));
     if naming.names_source() {
-        doubts = doubts.with(all.iter().find_map(|other| spared(&candidates[0].mismatch, &other.mismatch)));
+        doubts = doubts.with(all.iter().find_map(|other| lacks_settings_of(&candidates[0].mismatch, &other.mismatch)));
     } else {
         weigh_rivals(&mut candidates, &all, &mut doubts);
     }
@@ -279,7 +279,7 @@ fn names(candidates: &[Candidate<'_>]) -> Vec<String> {
 fn rival_of<'c, 'a>(chosen: &[Candidate<'a>], all: &'c [Candidate<'a>]) -> Option<&'c Candidate<'a>> {
     let mut known = all.iter().filter(|other| other.is_known);
     known.find(|Candidate { mismatch: other, .. }| {
-        chosen.iter().all(|one| other.rules_out(&one.mismatch) && !other.leaves_room_for(&one.mismatch))
+        chosen.iter().all(|one| other.rules_out(&one.mismatch) && !other.allows_declaring(&one.mismatch))
     })
 }
 

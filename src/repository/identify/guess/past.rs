@@ -86,14 +86,6 @@ pub(super) struct AtRevision {
     pub is_added_later: bool,
 }
 
-impl<'a> Compared<'a> {
-    /// The values files of a plain Helm release.
-    pub(super) fn files(files: &'a [String]) -> Self {
-        let last_file = files.last().map(String::as_str);
-        Self { name: last_file.unwrap_or_default(), files, last_file }
-    }
-}
-
 impl Field {
     pub(super) const fn is_fact(&self) -> bool {
         matches!(self, Self::Fact(_))
@@ -123,6 +115,17 @@ impl<F: Fn(Snapshot<'_>) -> Value> Versions<'_, F> {
 }
 
 impl Past {
+    /// For the values files of a plain Helm release.
+    pub(super) fn of_files(
+        subject: Subject<'_>,
+        snapshot: Snapshot<'_>,
+        files: &[String],
+        values_in: impl Fn(Snapshot<'_>) -> Value,
+    ) -> Self {
+        let last_file = files.last().map(String::as_str);
+        Self::of(subject, snapshot, Compared { name: last_file.unwrap_or_default(), files, last_file }, values_in)
+    }
+
     /// `values_in` is asked for each version of the source's files.
     pub(super) fn of(
         subject: Subject<'_>,

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use serde_json::Value;
 
 use super::facts::{Mismatch, facts};
-use super::past::{Compared, Past};
+use super::past::Past;
 use super::release::{InstalledValues, drop_files_of_other_releases, former_versions};
 use super::rival::Rivalry;
 use crate::repository::discovery::subject::Subject;
@@ -59,9 +59,8 @@ fn similar_files<'a>(installed: InstalledValues<'a>, layers: &[String]) -> Vec<&
         let other = Mismatch::between(&values, installed.config);
         let lacking =
             other.live.keys().filter(|field| !own.live.contains_key(*field) && !other.source.contains_key(*field));
-        let fits_a_revision =
-            installed.revisions().any(|config| Mismatch::between(&values, config).fields().is_subset(&own.fields()));
-        if 2 * lacking.count() > supplied && !fits_a_revision {
+        let mut at_revisions = installed.revisions().map(|config| Mismatch::between(&values, config));
+        if 2 * lacking.count() > supplied && !at_revisions.any(|then| then.fields().is_subset(&own.fields())) {
             continue;
         }
 
@@ -88,7 +87,7 @@ fn missing_values(values: &Value, config: &Value) -> usize {
 }
 
 fn compare(subject: Subject<'_>, installed: InstalledValues<'_>, layers: &[String]) -> Mismatch {
-    let past = Past::of(subject, installed.snapshot, Compared::files(layers), |snapshot| {
+    let past = Past::of_files(subject, installed.snapshot, layers, |snapshot| {
         InstalledValues { snapshot, ..installed }.merged(layers)
     });
     Mismatch { past, ..Mismatch::between(&installed.merged(layers), installed.config) }
