@@ -73,7 +73,7 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
-    /// Another source may have had the live values, and a change that waits for its deploy.
+    /// Another source may have had the live values before a change that waits for its deploy.
     ShallowClone,
     PodLabelsDiffer {
         origin: String,

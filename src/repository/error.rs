@@ -34,8 +34,11 @@ pub enum PlacementError {
     #[error("cannot confirm that {origin} is the source of {workload}: {reason}")]
     Unconfirmed { workload: WorkloadRef, origin: String, reason: String },
     /// `rival`: with which source the `fields` would agree, such as `with prod.yaml`.
-    #[error("{origin} is not this environment's source: the live {workload} differs in {fields}, and matches {rival}")]
-    OtherEnvironment { workload: String, origin: String, fields: String, rival: String },
+    #[error(
+        "{origin} is not this environment's source: the live {workload} differs in {fields}, and matches {rival}{}",
+        if *is_clone_cut_off { "; if a change waits for its deploy, run `git fetch --unshallow`" } else { "" }
+    )]
+    OtherEnvironment { workload: String, origin: String, fields: String, rival: String, is_clone_cut_off: bool },
     #[error("no helmfile has release {release} in environment {environment:?}; it is in {}", list(present))]
     UnknownEnvironment { release: String, environment: String, present: Vec<String> },
     #[error("--values-path: {workload} has no container {container:?}; it has {}", list(present))]

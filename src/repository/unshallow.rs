@@ -43,13 +43,16 @@ impl FullHistory {
         history.apply_to(&mut command);
         command.args(["-c", "credential.interactive=false", "-c", "core.hooksPath=/dev/null"]).envs(WITHOUT_PROMPTS);
 
-        let mut arguments = [&["fetch", "--quiet", "--unshallow"][..], &ONLY_OBJECTS, &["--", remote]].concat();
+        // With its filter, a partial clone would fetch each old file later, without a time limit.
+        let mut arguments = vec!["fetch", "--quiet", "--unshallow", "--no-filter"];
+        arguments.extend(ONLY_OBJECTS);
+        arguments.extend(["--", remote]);
         arguments.extend(oldest.iter().map(String::as_str));
         tools.run_git(command, history.directory.path(), &arguments).ok()?;
         Some(history)
     }
 
-    /// A scratch directory that reads the configuration and the objects of the clone, and is as shallow.
+    /// A scratch directory that reads the configuration and the objects of the clone, and has the same shallow commits.
     fn like_clone(tools: &Tools, root: &Path) -> Option<Self> {
         let directory = private_directory().ok()?;
         let scratch = directory.path();

@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use super::subject::Subject;
 use crate::repository::files::{Edits, Files, Snapshot};
+use crate::repository::live::LiveSource;
+use crate::repository::render::tool::Tools;
 use crate::repository::revisions::DeployedBranch;
 
 /// How much older than its deploy the deployed commit may be.
@@ -16,9 +18,14 @@ const DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(24);
 const OTHER_DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// A revision is given as the edits that turn the checked-out files into it.
+///
+/// Every method but `tip` may download the history that a shallow clone lacks.
 pub(crate) struct DeployHistory<'a> {
     files: &'a Files,
-    pub branch: Arc<DeployedBranch>,
+    live: &'a LiveSource,
+    tools: &'a Tools,
+    /// As far as the clone has it.
+    cloned: Arc<DeployedBranch>,
     /// The time of the workload's last deploy.
     deployed_at: Timestamp,
 }
@@ -33,50 +40,44 @@ pub(crate) struct VersionsForDeploy {
 impl<'a> DeployHistory<'a> {
     pub(crate) fn of(Subject { catalog, live, .. }: Subject<'a>) -> Self {
         let mut synced = live.owners.iter().map(|owner| catalog.source_resolver.synced_revisions(owner));
-        let branch = catalog.files.revisions.deployed_branch(&synced.find(|all| !all.is_empty()).unwrap_or_default());
-        Self { files: &catalog.files, branch, deployed_at: live.deployed_at() }
-    }
-
-    /// For a choice between sources. It downloads the history that a shallow clone lacks, if it can.
-    pub(crate) fn whole(subject: Subject<'a>) -> Self {
-        let of_clone = Self::of(subject);
-        if !of_clone.is_cut_off(subject) {
-            return of_clone;
-        }
-
-        let branch = of_clone.branch.unshallowed(&subject.catalog.renderer.tools).unwrap_or(of_clone.branch);
-        Self { branch, ..of_clone }
-    }
-
-    /// Whether a shallow clone may hide that another source had the live values. An owner names its source.
-    pub(crate) fn is_cut_off(&self, Subject { live, .. }: Subject<'_>) -> bool {
-        let since = live.values_deployed_since().checked_sub(DEPLOY_DELAY).unwrap_or(Timestamp::MIN);
-        live.owners.is_empty() && self.branch.is_cut_off_after(since)
+        let cloned = catalog.files.revisions.deployed_branch(&synced.find(|all| !all.is_empty()).unwrap_or_default());
+        Self { files: &catalog.files, live, tools: &catalog.renderer.tools, cloned, deployed_at: live.deployed_at() }
     }
 
     /// The files at the tip of the branch. The cluster has no edit of the checked-out branch yet.
     pub(crate) fn tip(&self) -> Snapshot<'_> {
-        Snapshot { files: self.files, edits: &self.branch.contents }
+        Snapshot { files: self.files, edits: &self.cloned.contents }
+    }
+
+    /// The branch, if possible with every commit from which the workload may have its values.
+    pub(crate) fn branch(&self) -> Arc<DeployedBranch> {
+        self.branch_since(self.oldest_deployable())
+    }
+
+    /// Whether a shallow clone still hides some of those commits.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.lacks_history(&self.branch(), self.oldest_deployable())
     }
 
     /// The revisions of the files from which the workload may have been deployed.
     pub(crate) fn deployable(&self, files: &[String]) -> Vec<Edits> {
-        self.branch.revisions(files, self.before_deploy(DEPLOY_DELAY), self.deployed_at)
+        self.branch().revisions(files, self.before_deploy(DEPLOY_DELAY), self.deployed_at)
     }
 
     /// Those that were current at the last deploy, or later.
     pub(crate) fn since_deploy(&self, files: &[String]) -> Vec<Edits> {
-        self.branch.revisions(files, self.deployed_at, self.deployed_at)
+        self.branch().revisions(files, self.deployed_at, self.deployed_at)
     }
 
     /// The versions of the files for a deploy at that time, which may be an earlier one.
     pub(crate) fn versions_for(&self, files: &[String], at: Timestamp) -> VersionsForDeploy {
-        let then = Self { files: self.files, branch: Arc::clone(&self.branch), deployed_at: at };
+        let branch = self.branch();
+        let then = Self { cloned: Arc::clone(&self.cloned), deployed_at: at, ..*self };
 
         // No deploy has shown that the release follows a file from after the last one.
-        let mut distant = self.branch.distant_revision(files, at);
+        let mut distant = branch.distant_revision(files, at);
         if let Some(edits) = &mut distant {
-            edits.retain(|file, _| !self.branch.is_added_after(file, self.deployed_at));
+            edits.retain(|file, _| !branch.is_added_after(file, self.deployed_at));
         }
 
         VersionsForDeploy {
@@ -88,8 +89,22 @@ impl<'a> DeployHistory<'a> {
     /// The values that a file has had since another release was deployed, or else recently.
     pub(crate) fn values_since(&self, file: &str, since: Option<Timestamp>) -> Vec<Value> {
         let since = since.unwrap_or_else(|| self.before_deploy(OTHER_DEPLOY_DELAY));
-        let revisions = self.branch.revisions(&[file.to_owned()], since, self.deployed_at);
+        let revisions = self.branch_since(since).revisions(&[file.to_owned()], since, self.deployed_at);
         revisions.iter().map(|edits| Snapshot { files: self.files, edits }.values(file)).collect()
+    }
+
+    fn branch_since(&self, since: Timestamp) -> Arc<DeployedBranch> {
+        let unshallowed = self.lacks_history(&self.cloned, since).then(|| self.cloned.unshallowed(self.tools));
+        unshallowed.flatten().unwrap_or_else(|| Arc::clone(&self.cloned))
+    }
+
+    /// No history is needed if Argo CD or Flux names the source.
+    fn lacks_history(&self, branch: &DeployedBranch, since: Timestamp) -> bool {
+        self.live.owners.is_empty() && branch.is_cut_off_after(since)
+    }
+
+    fn oldest_deployable(&self) -> Timestamp {
+        self.live.values_deployed_since().checked_sub(DEPLOY_DELAY).unwrap_or(Timestamp::MIN)
     }
 
     fn before_deploy(&self, delay: SignedDuration) -> Timestamp {

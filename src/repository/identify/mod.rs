@@ -70,10 +70,11 @@ pub(crate) fn identify(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nami
         return Ok(source);
     }
 
-    let deployed = DeployHistory::of(subject).branch;
-    match choose_in(sought, snapshot, named, &deployed.contents) {
+    let history = DeployHistory::of(subject);
+    let deployed = history.tip().edits;
+    match choose_in(sought, snapshot, named, deployed) {
         // The deployed branch may lack the source, or a correction of it. Its revisions still count as rivals.
-        Err(_) if !deployed.contents.is_empty() => choose_in(sought, snapshot, named, &Edits::new()),
+        Err(_) if !deployed.is_empty() => choose_in(sought, snapshot, named, &Edits::new()),
         chosen => chosen,
     }
 }

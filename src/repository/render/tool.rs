@@ -67,7 +67,7 @@ pub struct Tools {
     pub helm: OsString,
     /// The timeout of each invocation.
     pub timeout: Duration,
-    /// Do not download charts or remote bases.
+    /// Do not download charts, remote bases or git history.
     pub is_offline: bool,
     /// Download the history that a shallow clone lacks, if the choice of a source depends on it.
     pub fetches_history: bool,

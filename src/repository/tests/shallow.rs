@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rstest::rstest;
 
-use super::deployed::{AFTER, BEFORE, LONG_BEFORE, commit, git, manifests};
+use super::deployed::{AFTER, BEFORE, INSTALLED, LONG_BEFORE, commit, git, manifests};
 use super::followed::Step::{Eu, Rollback, Set, Unrelated, Us};
 use super::followed::{
     ADD, CHANGE, DEPLOY, NAME_EU, NAME_US, Outcome, SCALE, Step, TAG, doubted, helmfile, outcome, plain_helm, verified,
@@ -101,7 +101,7 @@ fn the_download_leaves_the_clone_alone() {
 
 #[rstest]
 #[case::offline(Tools { is_offline: true, fetches_history: true, ..Tools::default() })]
-#[case::another_command_than_commit(Tools::default())]
+#[case::not_commit(Tools::default())]
 fn the_remote_is_not_asked(#[case] tools: Tools) {
     let tree = WorkTree { tools, ..shallow(plain_helm(&[DEPLOY, Eu(CHANGE), DEPLOY])) }.without_tools();
     assert_eq!(outcome(&tree), doubted("eu"));
@@ -147,6 +147,27 @@ fn a_source_with_an_undeployed_change_can_be_declared() {
     let mut tree = shallow(plain_helm(&[DEPLOY, Eu(CHANGE)]));
     declare(&mut tree, "eu.yaml");
     assert_eq!(outcome(&tree), verified("eu"));
+
+    let refusal = without_remote(tree).identify();
+    assert!(matches!(refusal, Err(PlacementError::OtherEnvironment { is_clone_cut_off: true, .. })));
+}
+
+#[test]
+fn a_partial_clone_gets_the_old_files_with_the_history() {
+    // Without the comment, the clone would have the old contents of `eu.yaml` under another name.
+    let mut tree = plain_helm(&[DEPLOY, Eu(CHANGE)]);
+    commit(&mut tree, "2026-04-01T12:00:00Z", "us.yaml", &format!("{INSTALLED}# us\n"));
+
+    let tree = shallow(tree);
+    git(&tree, AFTER, &["-C", REMOTE, "config", "uploadpack.allowFilter", "true"]);
+    git(&tree, AFTER, &["config", "remote.origin.promisor", "true"]);
+    git(&tree, AFTER, &["config", "remote.origin.partialCloneFilter", "blob:none"]);
+
+    // The remote answers only once.
+    let upload_pack = format!("mkdir {REMOTE}/asked && git upload-pack");
+    git(&tree, AFTER, &["config", "remote.origin.uploadPack", &upload_pack]);
+
+    assert_eq!(outcome(&tree), Outcome::Asked);
 }
 
 /// Nothing shows whether the setting that `us.yaml` lacks is a hotfix.

@@ -248,7 +248,7 @@ fn select_by_facts(
 /// `rival.rs` decides that.
 fn shallow_clone(subject: Subject<'_>, naming: &Naming, sources: &[Source]) -> Option<Doubt> {
     let is_guess = sources.len() > 1 && subject.live.release.is_none() && !naming.names_source();
-    (is_guess && DeployHistory::whole(subject).is_cut_off(subject)).then_some(Doubt::ShallowClone)
+    (is_guess && DeployHistory::of(subject).is_cut_off()).then_some(Doubt::ShallowClone)
 }
 
 /// A file that selects `source` among `all` when it is named with a flag.

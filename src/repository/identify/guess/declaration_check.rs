@@ -14,6 +14,7 @@ use super::past::Past;
 use super::release::installed_values;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::Naming;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::error::{PlacementError, list};
@@ -145,7 +146,8 @@ pub(super) fn contradiction(
     rival: String,
 ) -> PlacementError {
     let fields = field_list(&own.fields() - &other.fields());
-    PlacementError::OtherEnvironment { workload: subject.workload.to_string(), origin, fields, rival }
+    let is_clone_cut_off = DeployHistory::of(subject).is_cut_off();
+    PlacementError::OtherEnvironment { workload: subject.workload.to_string(), origin, fields, rival, is_clone_cut_off }
 }
 
 /// Compares a build with the installed values, or else its render with the workload. `None` if neither is possible.

@@ -21,7 +21,7 @@ pub(crate) fn lasting_mismatch(
         return Some(mismatch);
     }
 
-    for edits in &DeployHistory::whole(subject).since_deploy(files) {
+    for edits in &DeployHistory::of(subject).since_deploy(files) {
         let revision = Snapshot { edits, ..snapshot };
         if has_other_facts(snapshot, revision, files)
             && let Some(other) = mismatch_in(revision)

@@ -34,7 +34,7 @@ pub(crate) struct Past {
     pub(super) revisions: Vec<AtRevision>,
     /// How each version since the installation differs from the installed values, if Helm has dropped revisions.
     pub(super) gaps_since_install: Vec<Gap>,
-    /// The clone is shallow, and the older versions could not be downloaded.
+    /// The clone is shallow, and the older versions were not downloaded.
     pub(super) is_cut_off: bool,
 }
 
@@ -136,7 +136,8 @@ impl Past {
         let Some((installed, release)) = installed_values(subject, snapshot).zip(subject.live.release.as_ref()) else {
             return Self::default();
         };
-        let history = DeployHistory::whole(subject);
+        let history = DeployHistory::of(subject);
+        let branch = history.branch();
         let mut versions = Versions { snapshot, values_in, known: BTreeMap::new() };
 
         let mut revisions = Vec::new();
@@ -157,8 +158,8 @@ impl Past {
                 revision,
                 gaps_since: versions.gaps(&then.since, config),
                 deployable_gaps: versions.gaps(&then.deployable, config),
-                has_full_history: history.branch.reaches_back_to(deployed_at),
-                is_added_later: source.last_file.is_some_and(|file| history.branch.is_added_after(file, deployed_at)),
+                has_full_history: branch.reaches_back_to(deployed_at),
+                is_added_later: source.last_file.is_some_and(|file| branch.is_added_after(file, deployed_at)),
             });
         }
 
@@ -176,7 +177,7 @@ impl Past {
             gap,
             revisions,
             gaps_since_install,
-            is_cut_off: history.is_cut_off(subject),
+            is_cut_off: history.is_cut_off(),
         }
     }
 }

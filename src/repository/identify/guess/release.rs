@@ -247,7 +247,7 @@ pub(super) fn is_or_was_identical(subject: Subject<'_>, snapshot: Snapshot<'_>, 
         return true;
     }
 
-    let revisions = DeployHistory::whole(subject).deployable(std::slice::from_ref(file));
+    let revisions = DeployHistory::of(subject).deployable(std::slice::from_ref(file));
     revisions.iter().any(|revision| is_identical_in(subject, revision, file))
 }
 
@@ -258,8 +258,9 @@ pub(crate) fn former_versions<'a>(subject: Subject<'a>, installed: InstalledValu
     }
 
     let files = &subject.catalog.files;
-    let history = DeployHistory::whole(subject);
-    let mut changed = history.branch.changed_since(subject.live.deployed_at());
+    let history = DeployHistory::of(subject);
+    let branch = history.branch();
+    let mut changed = branch.changed_since(subject.live.deployed_at());
     changed.retain(|file| subject.catalog.may_be_values(file) && !files.is_default_values(file));
 
     let mut versions = Vec::new();
@@ -272,7 +273,7 @@ pub(crate) fn former_versions<'a>(subject: Subject<'a>, installed: InstalledValu
 
     // A file from after the deploy is its source only if it has recorded a deploy by hand.
     let deployed_at = subject.live.deployed_at();
-    versions.retain(|one| !history.branch.is_added_after(one.file, deployed_at) || installed.is_identical(&one.values));
+    versions.retain(|one| !branch.is_added_after(one.file, deployed_at) || installed.is_identical(&one.values));
     versions
 }
 
@@ -293,7 +294,7 @@ pub(crate) fn prefer_identical<'a, T>(
     values_of: impl Fn(&T, Snapshot<'_>) -> Value,
 ) {
     let Some(installed) = installed_values(sought.subject, snapshot).filter(|_| candidates.len() > 1) else { return };
-    let history = DeployHistory::whole(sought.subject);
+    let history = DeployHistory::of(sought.subject);
 
     let mut all = Vec::new();
     for candidate in candidates.iter() {

@@ -6,16 +6,16 @@
 //! | the other source | result |
 //! |---|---|
 //! | has had the installed values since the last deploy, and no longer has them | undecided |
-//! | has matched a revision that the chosen source never has, with the installed sizes | undecided |
+//! | has matched a revision that the chosen source never has, unless that looks like a deploy of the wrong file | undecided |
 //! | has the installed sizes, which the chosen source never had | undecided |
 //! | has those sizes, but one fact contradicts it | a doubt |
 //! | has matched an earlier revision in any other way | a doubt |
 //! | has had the installed values before the oldest revision that Helm has kept | a doubt |
-//! | may have had them before the start of a shallow clone whose history cannot be downloaded | a doubt |
+//! | may have had them before the start of a shallow clone whose history was not downloaded | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
-//! lies between two revisions of the chosen source. The number of differing fields excuses none, because `--set` can change
-//! any number.
+//! lies between two revisions of the chosen source. Otherwise it counts however many fields differ, because `--set` can
+//! change any number.
 
 use std::collections::BTreeSet;
 
@@ -32,15 +32,15 @@ pub(super) enum Rivalry {
     HadRevision(u64),
     /// Only it has the installed sizes, but a fact has contradicted it in every revision.
     OnlySizes,
-    /// Its difference from the release may be a change that waits for its deploy.
-    UndatedChange,
+    /// The clone lacks the history that could rule it out.
+    ShallowClone,
 }
 
 impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
         let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
-        let by_shallow_clone = other.past.is_cut_off.then_some(Self::UndatedChange);
+        let by_shallow_clone = other.past.is_cut_off.then_some(Self::ShallowClone);
         [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_sizes(), by_shallow_clone]
             .into_iter()
             .flatten()
@@ -48,7 +48,7 @@ impl Rivalry {
     }
 
     /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
-    /// because a hotfix may have set them.
+    /// because a hotfix may have set them. Nor does a shallow clone, in which every source is a rival.
     pub(super) const fn may_be_declared(self) -> bool {
         matches!(self, Self::Undecided | Self::HadRevision(_))
     }
@@ -58,7 +58,7 @@ impl Rivalry {
         match self {
             Self::Undecided => None,
             Self::HadRevision(revision) => Some(Doubt::RevisionOfOtherSource { other, revision }),
-            Self::UndatedChange => Some(Doubt::ShallowClone),
+            Self::ShallowClone => Some(Doubt::ShallowClone),
             Self::OnlySizes => Some(Doubt::SizesOfOtherSource { other }),
         }
     }
@@ -154,20 +154,19 @@ impl Pair<'_> {
     /// For a revision that only the other source explains. That is a hotfix or a rollback of the other source, or else
     /// someone has once deployed the wrong file.
     fn by_revision_of_other(&self, at: &AtRevision) -> Rivalry {
-        let is_undecided = at.has_full_history && (self.looks_like_hotfix(&at.revision) || self.has_other_had_values());
-        if is_undecided { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) }
+        let may_be_hotfix = !self.looks_like_wrong_file(&at.revision) || self.has_other_had_values();
+        if may_be_hotfix && at.has_full_history { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) }
     }
 
-    /// A deploy of the wrong file is more likely if the sizes have changed since the revision, or if several settings have
-    /// and one of them names the chosen source, as `REGION=eu` does.
-    fn looks_like_hotfix(&self, revision: &Revision) -> bool {
+    /// That is likelier than a hotfix if the sizes have changed since the revision. It also is if several settings have
+    /// changed, and one of them names the chosen source, as `REGION=eu` does.
+    fn looks_like_wrong_file(&self, revision: &Revision) -> bool {
         // What both sources have changed since says nothing about them.
         let change = &(&revision.change & &self.other.past.gap) - &self.from_outside_git;
         let has_other_sizes = change.iter().any(Field::is_size);
         let has_several_facts = change.iter().filter(|field| field.is_fact()).count() > 1;
 
-        let looks_like_mix_up = has_other_sizes || has_several_facts && self.names_chosen(&revision.changed_facts);
-        !looks_like_mix_up
+        has_other_sizes || (has_several_facts && self.names_chosen(&revision.changed_facts))
     }
 
     /// Whether the other source has also matched a revision with the installed values.
