@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::discovery::helmfile::ReadHelmfiles;
+use super::git::git_in;
 use super::git_tree::{self, Blob, Tree};
 use super::memo::Memo;
 use super::revisions::Revisions;
@@ -85,7 +86,7 @@ impl Files {
         }
         let yaml =
             files.blobs.iter().filter(|(name, _)| files.is_manifest(name)).map(|(name, blob)| (name.as_str(), blob));
-        for (name, contents) in git_tree::read_all(root, &yaml.collect())? {
+        for (name, contents) in git_tree::read_all(git_in(root), root, &yaml.collect())? {
             files.texts.extend(String::from_utf8(contents).ok().map(|text| (name, text)));
         }
         Ok(files.with_links_resolved())

@@ -190,3 +190,10 @@ pub(super) fn split_log(log: &str) -> Vec<LoggedCommit<'_>> {
 pub(crate) fn is_in_work_tree(directory: &Path) -> bool {
     directory.is_absolute() && directory.ancestors().any(|directory| directory.join(".git").exists())
 }
+
+/// A git command in a work tree, for code that blocks.
+pub(super) fn git_in(root: &Path) -> std::process::Command {
+    let mut command = program::command("git");
+    command.arg("-C").arg(root);
+    command
+}

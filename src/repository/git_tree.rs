@@ -73,7 +73,11 @@ impl Blob {
 }
 
 /// The contents of many files, as [`Blob::read`] gives them, with one process for most. Blocks.
-pub(super) fn read_all(root: &Path, blobs: &BTreeMap<&str, &Blob>) -> io::Result<BTreeMap<String, Vec<u8>>> {
+pub(super) fn read_all(
+    mut git: std::process::Command,
+    root: &Path,
+    blobs: &BTreeMap<&str, &Blob>,
+) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let mut contents = BTreeMap::new();
     let mut batch = Vec::new();
     let mut requests = Vec::new();
@@ -93,9 +97,8 @@ pub(super) fn read_all(root: &Path, blobs: &BTreeMap<&str, &Blob>) -> io::Result
     stdin.rewind()?;
     // git reports the size from before the filters, so a random line separates the files.
     let separator = format!("kapr-{:x}", RandomState::new().hash_one(root));
-    let mut command = program::command("git");
-    command.arg("-C").arg(root).args(["cat-file", "--filters", &format!("--batch={separator}")]);
-    let output = command.stdin(stdin).output()?;
+    git.args(["cat-file", "--filters", &format!("--batch={separator}")]);
+    let output = git.stdin(stdin).output()?;
     let pattern = regex::bytes::Regex::new(&format!("{separator}\n")).map_err(io::Error::other)?;
     let parts = pattern.split(&output.stdout).filter_map(|part| part.strip_suffix(b"\n")).collect::<Vec<_>>();
     if !output.status.success() || !output.stdout.starts_with(separator.as_bytes()) || parts.len() != batch.len() {

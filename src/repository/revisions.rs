@@ -11,20 +11,17 @@ use jiff::Timestamp;
 use super::CONFIG_FILE;
 use super::deploy::HEAD;
 use super::files::{Edits, is_yaml};
-use super::git::{LoggedCommit, split_log, split_nul};
+use super::git::{LoggedCommit, git_in, split_log, split_nul};
 use super::git_commits::RemoteBranch;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
 use super::render::tool::Tools;
-use super::unshallow::{FullHistory, git_in};
+use super::unshallow::FullHistory;
 
 /// The most changes of the same files that are read.
 const MAX_CHANGES: usize = 10;
 /// The most commits whose changed files are listed.
 const MAX_COMMITS: usize = 200;
-
-/// The remote of a clone that does not know its default branch.
-const USUAL_REMOTE: &str = "origin";
 
 /// The options of `git log` that select a kind of change.
 const MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=M"];
@@ -46,7 +43,7 @@ pub(crate) struct DeployedBranch {
     root: PathBuf,
     checkout: Option<String>,
     tip: Option<String>,
-    remote: Option<String>,
+    default_branch: Option<RemoteBranch>,
     /// What the remote has added to a shallow clone.
     full_history: Option<Arc<FullHistory>>,
     /// The YAML files that differ from the checkout, as the tip has them.
@@ -94,21 +91,30 @@ impl Revisions {
             None => Some(default.commit.clone()),
         });
 
-        let contents = tip.as_ref().zip(self.checkout.as_ref()).and_then(|(tip, checkout)| self.diff(tip, checkout));
-        DeployedBranch {
+        let branch = DeployedBranch {
             root: self.root.clone(),
             checkout: self.checkout.clone(),
-            tip: tip.or_else(|| self.checkout.clone()),
-            remote: self.default_branch.as_ref().map(|default| default.remote.clone()),
-            contents: contents.unwrap_or_default(),
+            tip: self.checkout.clone(),
+            default_branch: self.default_branch.clone(),
             ..DeployedBranch::default()
+        };
+        match tip {
+            Some(tip) => branch.at_tip(tip),
+            None => branch,
         }
+    }
+}
+
+impl DeployedBranch {
+    fn at_tip(self, tip: String) -> Self {
+        let contents = self.checkout.as_ref().and_then(|checkout| self.diff(&tip, checkout));
+        Self { tip: Some(tip), contents: contents.unwrap_or_default(), ..self }
     }
 
     /// A file that only the checkout has is left out, because it may be a deployed one under a new name.
     fn diff(&self, tip: &str, checkout: &str) -> Option<Edits> {
         let arguments = ["diff-tree", "-r", "-z", "--no-renames", "--diff-filter=MD", tip, checkout, "--"];
-        let listed = output_of(git_in(&self.root), &arguments)?;
+        let listed = self.git(&arguments)?;
 
         // Each change is `:OLD-MODE NEW-MODE OLD-ID …` and then its path.
         let mut blobs = BTreeMap::new();
@@ -119,12 +125,11 @@ impl Revisions {
             }
         }
 
-        let contents = read_all(&self.root, &blobs.iter().map(|(path, blob)| (*path, blob)).collect()).ok()?;
+        let contents =
+            read_all(self.command(), &self.root, &blobs.iter().map(|(path, blob)| (*path, blob)).collect()).ok()?;
         Some(contents.into_iter().filter_map(|(path, bytes)| Some((path, String::from_utf8(bytes).ok()?))).collect())
     }
-}
 
-impl DeployedBranch {
     /// What a deploy at some time after `since` may have taken for these files, as edits of the checkout.
     ///
     /// That is the tip, and each revision that was replaced after `since`. A deploy by hand may also have taken the
@@ -194,38 +199,31 @@ impl DeployedBranch {
         self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at) || self.commit_at(at).is_some()
     }
 
-    /// Whether the clone is shallow, and starts after that time.
+    /// Whether the clone is shallow, and starts after that time or has only another branch than the default one.
     pub(crate) fn is_cut_off_after(&self, at: Timestamp) -> bool {
         let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
-        self.tip.is_some() && *self.is_shallow.get_or_init(ask) && !self.reaches_back_to(at)
+        let is_shallow = self.tip.is_some() && *self.is_shallow.get_or_init(ask);
+
+        let has_default_branch = self.default_branch.is_some() || self.full_history.is_some();
+        is_shallow && !(has_default_branch && self.reaches_back_to(at))
     }
 
-    /// The same branch with the history that a shallow clone lacks. `None` if that cannot be downloaded.
+    /// The default branch with its whole history, as the remote has it. `None` if that is not downloaded.
     pub(crate) fn unshallowed(&self, tools: &Tools) -> Option<Arc<Self>> {
         self.unshallowed.get_or_init(|| self.with_full_history(tools).map(Arc::new)).clone()
     }
 
     fn with_full_history(&self, tools: &Tools) -> Option<Self> {
-        let tip = self.id_of(self.tip.as_deref()?)?;
-        let checkout = self.id_of(self.checkout.as_deref()?)?;
+        let checkout = self.git(&["rev-parse", "--verify", self.checkout.as_deref()?])?;
+        let history = FullHistory::download(tools, &self.root, self.default_branch.as_ref())?;
 
-        let oldest = self.git(&["rev-list", "--max-parents=0", &tip, &checkout, "--"])?;
-        let oldest = oldest.lines().map(str::to_owned).collect();
-        let remote = self.remote.as_deref().unwrap_or(USUAL_REMOTE);
-        let full_history = FullHistory::download(tools, &self.root, remote, &oldest)?;
-
-        Some(Self {
+        let branch = Self {
             root: self.root.clone(),
-            checkout: Some(checkout),
-            tip: Some(tip),
-            full_history: Some(full_history),
-            contents: self.contents.clone(),
+            checkout: Some(checkout.trim().to_owned()),
+            full_history: Some(Arc::clone(&history)),
             ..Self::default()
-        })
-    }
-
-    fn id_of(&self, commit: &str) -> Option<String> {
-        self.git(&["rev-parse", "--verify", commit]).map(|id| id.trim().to_owned())
+        };
+        Some(branch.at_tip(history.tip.clone()))
     }
 
     fn commit_at(&self, at: Timestamp) -> Option<String> {
@@ -294,11 +292,11 @@ impl DeployedBranch {
     }
 
     fn git(&self, arguments: &[&str]) -> Option<String> {
-        let mut command = git_in(&self.root);
-        if let Some(history) = &self.full_history {
-            history.apply_to(&mut command);
-        }
-        output_of(command, arguments)
+        output_of(self.command(), arguments)
+    }
+
+    fn command(&self) -> Command {
+        self.full_history.as_ref().map_or_else(|| git_in(&self.root), |history| history.git_in(&self.root))
     }
 }
 

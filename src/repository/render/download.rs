@@ -1,10 +1,9 @@
 //! Downloads of charts, once for each command, with the user's own helm and git and their logins.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -30,8 +29,7 @@ pub struct Downloads {
     charts: Memo<ChartSource, Result<Arc<Kept>, String>>,
     /// By the name of a chart.
     repositories: Memo<String, Vec<String>>,
-    /// By the oldest commits of a shallow clone.
-    pub(in crate::repository) histories: Memo<BTreeSet<String>, Option<Arc<FullHistory>>>,
+    pub(in crate::repository) history: OnceLock<Option<Arc<FullHistory>>>,
 }
 
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rstest::rstest;
 
-use super::deployed::{AFTER, BEFORE, INSTALLED, LONG_BEFORE, commit, git, manifests};
+use super::deployed::{AFTER, BEFORE, INSTALLED, LONG_BEFORE, commit, git, manifests, publish};
 use super::followed::Step::{Eu, Rollback, Set, Unrelated, Us};
 use super::followed::{
     ADD, CHANGE, DEPLOY, NAME_EU, NAME_US, Outcome, SCALE, Step, TAG, doubted, helmfile, outcome, plain_helm, verified,
@@ -86,6 +86,22 @@ fn a_manifest_is_verified_only_with_its_history(#[case] changed_at: &str, #[case
     assert_eq!(outcome(&tree), verified("us"));
 }
 
+/// Only the default branch shows that `eu/web.yaml` has got the live setting too.
+#[test]
+fn a_clone_of_an_older_branch_gets_the_default_one() {
+    let mut tree = manifests(LONG_BEFORE);
+    let promoted = std::fs::read_to_string(tree.directory.path().join("us/web.yaml")).unwrap();
+    git(&tree, BEFORE, &["branch", "older"]);
+    commit(&mut tree, BEFORE, "eu/web.yaml", &promoted);
+
+    let tree = shallow(tree);
+    git(&tree, AFTER, &["fetch", "--quiet", "--depth=1", "origin", "older"]);
+    git(&tree, AFTER, &["reset", "--quiet", "--hard", "older"]);
+
+    assert_eq!(outcome(&tree), Outcome::Asked);
+    assert_eq!(outcome(&without_remote(tree)), doubted("us"));
+}
+
 #[test]
 fn the_download_leaves_the_clone_alone() {
     let mut tree = shallow(plain_helm(&[DEPLOY, Eu(CHANGE), DEPLOY]));
@@ -118,7 +134,8 @@ fn a_shallow_remote_leaves_the_doubt() {
 
 #[test]
 fn a_clone_that_starts_before_the_first_deploy_needs_no_remote() {
-    let tree = without_remote(shallow(plain_helm(&[Us(ADD), DEPLOY])));
+    let mut tree = without_remote(shallow(plain_helm(&[Us(ADD), DEPLOY])));
+    publish(&mut tree);
     assert_eq!(outcome(&tree), verified("eu"));
 }
 
@@ -163,8 +180,8 @@ fn a_partial_clone_gets_the_old_files_with_the_history() {
     git(&tree, AFTER, &["config", "remote.origin.promisor", "true"]);
     git(&tree, AFTER, &["config", "remote.origin.partialCloneFilter", "blob:none"]);
 
-    // The remote answers only once.
-    let upload_pack = format!("mkdir {REMOTE}/asked && git upload-pack");
+    // The remote answers only the two requests of the download.
+    let upload_pack = format!("(mkdir {REMOTE}/first || mkdir {REMOTE}/second) && git upload-pack");
     git(&tree, AFTER, &["config", "remote.origin.uploadPack", &upload_pack]);
 
     assert_eq!(outcome(&tree), Outcome::Asked);
