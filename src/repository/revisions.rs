@@ -223,7 +223,12 @@ impl DeployedBranch {
             full_history: Some(Arc::clone(&history)),
             ..Self::default()
         };
-        Some(branch.at_tip(history.tip.clone()))
+
+        // A force push may have dropped the commits that were deployed.
+        let cloned_tip = self.default_branch.as_ref().map(|default| &default.commit);
+        let dropped =
+            cloned_tip.filter(|own| branch.git(&["merge-base", "--is-ancestor", own, &history.tip]).is_none());
+        Some(branch.at_tip(dropped.unwrap_or(&history.tip).clone()))
     }
 
     fn commit_at(&self, at: Timestamp) -> Option<String> {

@@ -17,7 +17,7 @@ use super::*;
 const REMOTE: &str = ".git/remote";
 
 /// Leaves the clone only its last commit.
-fn shallow(mut tree: WorkTree) -> WorkTree {
+pub(super) fn shallow(mut tree: WorkTree) -> WorkTree {
     git(&tree, AFTER, &["clone", "--quiet", "--bare", "--no-local", ".", REMOTE]);
     git(&tree, AFTER, &["remote", "add", "origin", REMOTE]);
     git(&tree, AFTER, &["fetch", "--quiet", "--depth=1", "origin", "HEAD"]);
@@ -28,7 +28,7 @@ fn shallow(mut tree: WorkTree) -> WorkTree {
     tree
 }
 
-fn without_remote(mut tree: WorkTree) -> WorkTree {
+pub(super) fn without_remote(mut tree: WorkTree) -> WorkTree {
     std::fs::remove_dir_all(tree.directory.path().join(REMOTE)).unwrap();
     tree.tools.downloads = Arc::default();
     tree
@@ -121,6 +121,19 @@ fn the_download_leaves_the_clone_alone() {
 fn the_remote_is_not_asked(#[case] tools: Tools) {
     let tree = WorkTree { tools, ..shallow(plain_helm(&[DEPLOY, Eu(CHANGE), DEPLOY])) }.without_tools();
     assert_eq!(outcome(&tree), doubted("eu"));
+}
+
+#[test]
+fn a_rewritten_remote_does_not_replace_the_history_of_the_clone() {
+    let mut tree = shallow(plain_helm(&[DEPLOY, Eu(CHANGE)]));
+    publish(&mut tree);
+    git(&tree, AFTER, &["switch", "--quiet", "--create", "review"]);
+    git(&tree, AFTER, &["checkout", "--quiet", "--orphan", "squashed"]);
+    git(&tree, AFTER, &["commit", "--quiet", "--message", "Squash the history"]);
+    git(&tree, AFTER, &["push", "--quiet", "--force", "origin", "squashed:refs/heads/main"]);
+    git(&tree, AFTER, &["switch", "--quiet", "review"]);
+
+    assert_eq!(outcome(&tree), Outcome::Asked);
 }
 
 #[test]
