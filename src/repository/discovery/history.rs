@@ -93,6 +93,12 @@ impl<'a> DeployHistory<'a> {
         revisions.iter().map(|edits| Snapshot { files: self.files, edits }.values(file)).collect()
     }
 
+    /// Whether a shallow clone still hides recent values of the files.
+    pub(crate) fn lacks_recent_values(&self) -> bool {
+        let since = self.before_deploy(OTHER_DEPLOY_DELAY);
+        self.lacks_history(&self.branch_since(since), since)
+    }
+
     fn branch_since(&self, since: Timestamp) -> Arc<DeployedBranch> {
         let unshallowed = self.lacks_history(&self.cloned, since).then(|| self.cloned.unshallowed(self.tools));
         unshallowed.flatten().unwrap_or_else(|| Arc::clone(&self.cloned))

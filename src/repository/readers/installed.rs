@@ -11,8 +11,9 @@
 //! | all values of the file and more, but the file is named after our release, which has another chart | not verified |
 //! | all values of the file, but another chart that the repository lacks, in another namespace | not verified |
 //! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
+//! | some keys of the file, whose recent revisions a shallow clone hides | not verified |
 //!
-//! A release that lacks a key of the file was not installed with it, because Helm keeps every key that it is given.
+//! A release that lacks a key of each revision was not installed with it, because Helm keeps every key that it is given.
 
 use std::collections::BTreeSet;
 
@@ -156,8 +157,11 @@ fn with_overrides(subject: Subject<'_>, release: &ReleaseValues, file: &str, val
         return None;
     }
 
-    let earlier = DeployHistory::of(subject).values_since(file, None);
-    let given = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given))?;
+    let history = DeployHistory::of(subject);
+    let earlier = history.values_since(file, None);
+    let with_its_keys = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given));
+    let given = with_its_keys.or_else(|| history.lacks_recent_values().then_some(values))?;
+
     let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
     let reading = Reading { given: given.clone(), overridden };
 

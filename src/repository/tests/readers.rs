@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::deployed::{AFTER, BEFORE, commit, git, publish};
 use super::helm::{BLOCK, installed, stored_release, template};
+use super::shallow::{shallow, without_remote};
 use super::*;
 use crate::repository::live::{OtherRelease, ReleaseValues};
 
@@ -105,6 +106,22 @@ fn a_release_that_overrides_an_earlier_revision_leaves_the_edit_unverified() {
     commit(&mut tree, AFTER, "prod.yaml", &newer);
 
     assert!(tree.place().unwrap().unverified().is_some());
+}
+
+#[rstest]
+#[case::no_file_of_its_own("", true)]
+#[case::a_file_of_its_own(TWO_KEYS, false)]
+#[ignore = "needs helm"]
+fn a_shallow_clone_may_hide_the_revision_that_a_release_has(#[case] own_file: &str, #[case] is_shared: bool) {
+    let mut tree = sharing("prod.yaml", THREE_KEYS, TWO_KEYS).with(&[("worker.yaml", own_file)]);
+    tree.live.release.as_mut().unwrap()["deployedAt"] = json!(AFTER);
+    git(&tree, BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, BEFORE, "prod.yaml", TWO_KEYS);
+    commit(&mut tree, AFTER, "prod.yaml", THREE_KEYS);
+
+    let tree = shallow(tree);
+    assert_eq!(tree.place().is_err(), is_shared);
+    assert_eq!(without_remote(tree).place().unwrap().unverified().is_some(), is_shared);
 }
 
 #[rstest]
