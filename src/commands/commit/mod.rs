@@ -207,12 +207,7 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
         output::print(session, &git, &[], &unread, None, String::new)?;
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
-    let tools = Tools {
-        timeout: args.render_timeout,
-        is_offline: args.offline,
-        fetches_history: true,
-        ..tools_for(session).await
-    };
+    let tools = tools(args, session).await;
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
     let reader = BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?;
@@ -317,6 +312,10 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
         return Ok(CommandOutcome::Cancelled);
     };
     Ok(outcome.partial_if(has_left_out))
+}
+
+async fn tools(args: &CommitArgs, session: &Session) -> Tools {
+    Tools { timeout: args.render_timeout, is_offline: args.offline, fetches_history: true, ..tools_for(session).await }
 }
 
 async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
