@@ -16,7 +16,7 @@ use super::git_commits::RemoteBranch;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
 use super::render::tool::Tools;
-use super::unshallow::FullHistory;
+use super::unshallow::{FullHistory, USUAL_REMOTE};
 
 /// The most changes of the same files that are read.
 const MAX_CHANGES: usize = 10;
@@ -54,6 +54,7 @@ pub(crate) struct DeployedBranch {
     /// The commits that have added or renamed files.
     arrivals: OnceLock<Vec<Change>>,
     is_shallow: OnceLock<bool>,
+    has_remote_branch: OnceLock<bool>,
     unshallowed: OnceLock<Option<Arc<Self>>>,
     commits_by_time: Memo<Timestamp, Option<String>>,
     /// For a commit, the names that it has for the files that have been renamed since.
@@ -206,6 +207,13 @@ impl DeployedBranch {
 
         let has_default_branch = self.default_branch.is_some() || self.full_history.is_some();
         is_shallow && !(has_default_branch && self.reaches_back_to(at))
+    }
+
+    /// Whether the clone has fetched some branches, but not the default one.
+    pub(crate) fn lacks_default_branch(&self) -> bool {
+        let branches = format!("refs/remotes/{USUAL_REMOTE}/");
+        let ask = || self.git(&["for-each-ref", "--count=1", &branches]).is_some_and(|listed| !listed.is_empty());
+        self.tip.is_some() && self.default_branch.is_none() && *self.has_remote_branch.get_or_init(ask)
     }
 
     /// The default branch with its whole history, as the remote has it. `None` if that is not downloaded.

@@ -1,4 +1,4 @@
-//! Downloads the history that a shallow clone lacks, without changing the clone.
+//! Downloads the history that a shallow or single-branch clone lacks, without changing the clone.
 //!
 //! git keeps its objects and the list of shallow commits in its common directory. With a scratch directory in that
 //! place, a fetch writes nothing to the clone, and the scratch configuration includes the clone's remotes and logins.
@@ -18,8 +18,11 @@ use super::render::tool::Tools;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
+/// The file in which git lists the oldest commits of a shallow clone.
+const SHALLOW: &str = "shallow";
+
 /// The remote of a clone that has no default branch.
-const USUAL_REMOTE: &str = "origin";
+pub(super) const USUAL_REMOTE: &str = "origin";
 
 /// The remote's default branch. Dropping it removes the download.
 #[derive(Debug)]
@@ -48,7 +51,8 @@ impl FullHistory {
         let tip = listed.lines().find_map(|line| line.strip_suffix(&name)?.strip_suffix('\t'))?;
 
         // With its filter, a partial clone would fetch each old file later, without a time limit.
-        let mut arguments = vec!["fetch", "--quiet", "--unshallow", "--no-filter"];
+        let mut arguments = vec!["fetch", "--quiet", "--no-filter"];
+        arguments.extend(directory.path().join(SHALLOW).exists().then_some("--unshallow"));
         arguments.extend(ONLY_OBJECTS);
         arguments.extend(["--", remote, tip]);
         request.run(&arguments)?;
@@ -101,7 +105,9 @@ fn scratch_like(tools: &Tools, root: &Path) -> Option<TempDir> {
     }
 
     std::fs::write(scratch.join("objects/info/alternates"), common.join("objects").to_str()?).ok()?;
-    std::fs::copy(common.join("shallow"), scratch.join("shallow")).ok()?;
+    if common.join(SHALLOW).exists() {
+        std::fs::copy(common.join(SHALLOW), scratch.join(SHALLOW)).ok()?;
+    }
     Some(directory)
 }
 

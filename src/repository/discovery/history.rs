@@ -19,7 +19,7 @@ const OTHER_DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// A revision is given as the edits that turn the checked-out files into it.
 ///
-/// Every method but `tip` may download the history that a shallow clone lacks.
+/// Every method but `tip` may download the history that a shallow or single-branch clone lacks.
 pub(crate) struct DeployHistory<'a> {
     files: &'a Files,
     live: &'a LiveSource,
@@ -56,7 +56,7 @@ impl<'a> DeployHistory<'a> {
 
     /// Whether a shallow clone still hides some of those commits.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.lacks_history(&self.branch(), self.oldest_deployable())
+        self.needs_history() && self.branch().is_cut_off_after(self.oldest_deployable())
     }
 
     /// The revisions of the files from which the workload may have been deployed.
@@ -96,17 +96,19 @@ impl<'a> DeployHistory<'a> {
     /// Whether a shallow clone still hides recent values of the files.
     pub(crate) fn lacks_recent_values(&self) -> bool {
         let since = self.before_deploy(OTHER_DEPLOY_DELAY);
-        self.lacks_history(&self.branch_since(since), since)
+        self.needs_history() && self.branch_since(since).is_cut_off_after(since)
     }
 
     fn branch_since(&self, since: Timestamp) -> Arc<DeployedBranch> {
-        let unshallowed = self.lacks_history(&self.cloned, since).then(|| self.cloned.unshallowed(self.tools));
+        let is_wanted =
+            self.needs_history() && (self.cloned.is_cut_off_after(since) || self.cloned.lacks_default_branch());
+        let unshallowed = is_wanted.then(|| self.cloned.unshallowed(self.tools));
         unshallowed.flatten().unwrap_or_else(|| Arc::clone(&self.cloned))
     }
 
-    /// No history is needed if Argo CD or Flux names the source.
-    fn lacks_history(&self, branch: &DeployedBranch, since: Timestamp) -> bool {
-        self.live.owners.is_empty() && branch.is_cut_off_after(since)
+    /// None is needed if Argo CD or Flux names the source.
+    const fn needs_history(&self) -> bool {
+        self.live.owners.is_empty()
     }
 
     fn oldest_deployable(&self) -> Timestamp {

@@ -94,12 +94,19 @@ fn a_clone_of_an_older_branch_gets_the_default_one() {
     git(&tree, BEFORE, &["branch", "older"]);
     commit(&mut tree, BEFORE, "eu/web.yaml", &promoted);
 
-    let tree = shallow(tree);
+    let mut tree = shallow(tree);
     git(&tree, AFTER, &["fetch", "--quiet", "--depth=1", "origin", "older"]);
     git(&tree, AFTER, &["reset", "--quiet", "--hard", "older"]);
 
     assert_eq!(outcome(&tree), Outcome::Asked);
-    assert_eq!(outcome(&without_remote(tree)), doubted("us"));
+
+    tree.tools.is_offline = true;
+    assert_eq!(outcome(&tree), doubted("us"));
+
+    // The command that the doubt suggests does not fetch the default branch.
+    git(&tree, AFTER, &["fetch", "--quiet", "--unshallow", "origin", "older"]);
+    tree.tools = Tools { is_offline: false, downloads: Arc::default(), ..tree.tools };
+    assert_eq!(outcome(&tree), Outcome::Asked);
 }
 
 #[test]
