@@ -129,8 +129,8 @@ impl Git {
         files: impl Iterator<Item = &str>,
         stdin_text: &str,
     ) -> Result<String, GitError> {
-        let mut command = Command::from(program::command("git"));
-        command.arg("-C").arg(&self.root).arg(subcommand).args(options);
+        let mut command = Command::from(git_in(&self.root));
+        command.arg(subcommand).args(options);
         // File names must not be read as globs. `GIT_LITERAL_PATHSPECS` prevents that too, but hooks would inherit it.
         let files = files.map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
         if !files.is_empty() {
@@ -191,7 +191,7 @@ pub(crate) fn is_in_work_tree(directory: &Path) -> bool {
     directory.is_absolute() && directory.ancestors().any(|directory| directory.join(".git").exists())
 }
 
-/// A git command in a work tree, for code that blocks.
+/// A git command that runs in a work tree.
 pub(super) fn git_in(root: &Path) -> std::process::Command {
     let mut command = program::command("git");
     command.arg("-C").arg(root);

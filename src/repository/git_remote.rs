@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-use super::git::Git;
+use super::git::{Git, git_in};
 use super::git_commits::RemoteBranch;
 use crate::program;
 
@@ -38,7 +38,7 @@ impl Git {
     pub(crate) async fn current_tip(&self, branch: &RemoteBranch) -> Option<RemoteTip> {
         let name = format!("refs/heads/{}", branch.branch);
         let listed = self.ask_remote("ls-remote", &[], &branch.remote, &name).await?;
-        let Some(tip) = listed.lines().find_map(|line| line.strip_suffix(&name)?.strip_suffix('\t')) else {
+        let Some(tip) = listed_commit(&listed, &name) else {
             return Some(RemoteTip::Deleted);
         };
 
@@ -49,12 +49,17 @@ impl Git {
     }
 
     async fn ask_remote(&self, subcommand: &str, options: &[&str], remote: &str, name: &str) -> Option<String> {
-        let mut command = Command::from(program::command("git"));
-        command.arg("-C").arg(&self.root).args(["-c", "credential.interactive=false"]);
+        let mut command = Command::from(git_in(&self.root));
+        command.args(["-c", "credential.interactive=false"]);
         command.arg(subcommand).args(options).args(["--", remote, name]);
         command.envs(WITHOUT_PROMPTS).stdin(Stdio::null()).kill_on_drop(true);
 
         let output = program::wait_for(command.output()).await.ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
+}
+
+/// The commit of a ref in the output of `git ls-remote`.
+pub(super) fn listed_commit<'a>(listed: &'a str, name: &str) -> Option<&'a str> {
+    listed.lines().find_map(|line| line.strip_suffix(name)?.strip_suffix('\t'))
 }

@@ -6,9 +6,8 @@ use std::io::{self, Seek as _, Write as _};
 use std::path::Path;
 
 use super::files::child;
-use super::git::{Git, GitError, split_nul};
+use super::git::{Git, GitError, git_in, split_nul};
 use super::git_commits::RemoteBranch;
-use crate::program;
 use crate::repository::other_manifests::OtherManifests;
 
 const LINK_MODE: &str = "120000";
@@ -55,8 +54,8 @@ impl Blob {
 
     /// The contents as a checkout would have them, which decrypts a file of git-crypt. Blocks.
     pub(crate) fn read(&self, root: &Path, path: &str) -> io::Result<Vec<u8>> {
-        let mut command = program::command("git");
-        command.arg("-C").arg(root.join(&self.submodule)).arg("cat-file");
+        let mut command = git_in(&root.join(&self.submodule));
+        command.arg("cat-file");
         let inner_path = path.strip_prefix(&child(&self.submodule, "")).unwrap_or(path);
         if self.is_link {
             command.arg("blob");
@@ -190,8 +189,8 @@ impl Git {
 /// `false` if git ignores the path, or cannot tell. Blocks.
 pub(crate) fn would_track(root: &Path, path: &str) -> bool {
     const NOT_IGNORED: i32 = 1;
-    let mut command = program::command("git");
-    command.arg("-C").arg(root).args(["check-ignore", "--quiet", "--"]).arg(format!("./{path}"));
+    let mut command = git_in(root);
+    command.args(["check-ignore", "--quiet", "--"]).arg(format!("./{path}"));
     let is_in_git_directory = path.split('/').any(|name| name.eq_ignore_ascii_case(".git"));
     !is_in_git_directory && command.output().is_ok_and(|output| output.status.code() == Some(NOT_IGNORED))
 }

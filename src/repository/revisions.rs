@@ -44,7 +44,7 @@ pub(crate) struct DeployedBranch {
     checkout: Option<String>,
     tip: Option<String>,
     default_branch: Option<RemoteBranch>,
-    /// What the remote has added to a shallow clone.
+    /// What the remote has added to the history of the clone.
     full_history: Option<Arc<FullHistory>>,
     /// The YAML files that differ from the checkout, as the tip has them.
     pub contents: Edits,
@@ -200,7 +200,7 @@ impl DeployedBranch {
         self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at) || self.commit_at(at).is_some()
     }
 
-    /// Whether the clone is shallow, and starts after that time or has only another branch than the default one.
+    /// Whether the clone is shallow, and either starts after that time or lacks the default branch.
     pub(crate) fn is_cut_off_after(&self, at: Timestamp) -> bool {
         let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
         let is_shallow = self.tip.is_some() && *self.is_shallow.get_or_init(ask);

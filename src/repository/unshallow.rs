@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::git::git_in;
 use super::git_commits::RemoteBranch;
-use super::git_remote::{ONLY_OBJECTS, WITHOUT_PROMPTS};
+use super::git_remote::{ONLY_OBJECTS, WITHOUT_PROMPTS, listed_commit};
 use super::render::private_directory;
 use super::render::tool::Tools;
 
@@ -48,7 +48,7 @@ impl FullHistory {
         let request = Request { tools, root, scratch: directory.path(), deadline: Instant::now() + PATIENCE };
 
         let listed = request.run(&["ls-remote", "--", remote, &name])?;
-        let tip = listed.lines().find_map(|line| line.strip_suffix(&name)?.strip_suffix('\t'))?;
+        let tip = listed_commit(&listed, &name)?;
 
         // With its filter, a partial clone would fetch each old file later, without a time limit.
         let mut arguments = vec!["fetch", "--quiet", "--no-filter"];

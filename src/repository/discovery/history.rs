@@ -24,7 +24,7 @@ pub(crate) struct DeployHistory<'a> {
     files: &'a Files,
     live: &'a LiveSource,
     tools: &'a Tools,
-    /// As far as the clone has it.
+    /// The deployed branch, without any downloaded history.
     cloned: Arc<DeployedBranch>,
     /// The time of the workload's last deploy.
     deployed_at: Timestamp,
@@ -106,7 +106,7 @@ impl<'a> DeployHistory<'a> {
         unshallowed.flatten().unwrap_or_else(|| Arc::clone(&self.cloned))
     }
 
-    /// None is needed if Argo CD or Flux names the source.
+    /// The history does not matter if Argo CD or Flux names the source.
     const fn needs_history(&self) -> bool {
         self.live.owners.is_empty()
     }

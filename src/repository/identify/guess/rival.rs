@@ -158,8 +158,8 @@ impl Pair<'_> {
         if may_be_hotfix && at.has_full_history { Rivalry::Undecided } else { Rivalry::HadRevision(at.revision.number) }
     }
 
-    /// That is likelier than a hotfix if the sizes have changed since the revision. It also is if several settings have
-    /// changed, and one of them names the chosen source, as `REGION=eu` does.
+    /// A deploy of the wrong file is likelier than a hotfix if the sizes have changed since the revision, or if several
+    /// settings have changed and one of them names the chosen source, as `REGION=eu` does.
     fn looks_like_wrong_file(&self, revision: &Revision) -> bool {
         // What both sources have changed since says nothing about them.
         let change = &(&revision.change & &self.other.past.gap) - &self.from_outside_git;
