@@ -63,7 +63,7 @@ impl Files {
 
     /// Paths, modes and links are git's. The work tree at `root` supplies the contents that it has.
     pub(crate) fn of_tree(root: &Path, tree: Tree) -> std::io::Result<Self> {
-        let revisions = Revisions::new(root, tree.commit, tree.default_branch);
+        let revisions = Revisions::new(root, tree.commit, tree.remote);
         let mut files = Self {
             root: root.to_owned(),
             revisions,

@@ -21,6 +21,13 @@ pub(crate) struct RemoteBranch {
     pub commit: String,
 }
 
+/// The remote that [`Git::main_remote`] names, as the clone knows it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MainRemote {
+    pub name: String,
+    pub default_branch: Option<RemoteBranch>,
+}
+
 /// The commits that a branch has taken from another one than it is to be merged into.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Detour {

@@ -12,11 +12,11 @@ use super::CONFIG_FILE;
 use super::deploy::HEAD;
 use super::files::{Edits, is_yaml};
 use super::git::{LoggedCommit, git_in, split_log, split_nul};
-use super::git_commits::RemoteBranch;
+use super::git_commits::MainRemote;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
 use super::render::tool::Tools;
-use super::unshallow::{FullHistory, USUAL_REMOTE};
+use super::unshallow::FullHistory;
 
 /// The most changes of the same files that are read.
 const MAX_CHANGES: usize = 10;
@@ -33,7 +33,7 @@ const ADDED_OR_RENAMED: [&str; 2] = ["--no-renames", "--diff-filter=A"];
 pub(crate) struct Revisions {
     root: PathBuf,
     checkout: Option<String>,
-    default_branch: Option<RemoteBranch>,
+    remote: MainRemote,
     by_name: Memo<Option<String>, Arc<DeployedBranch>>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct DeployedBranch {
     root: PathBuf,
     checkout: Option<String>,
     tip: Option<String>,
-    default_branch: Option<RemoteBranch>,
+    remote: MainRemote,
     /// What the remote has added to the history of the clone.
     full_history: Option<Arc<FullHistory>>,
     /// The YAML files that differ from the checkout, as the tip has them.
@@ -72,8 +72,8 @@ struct Change {
 }
 
 impl Revisions {
-    pub(crate) fn new(root: &Path, checkout: Option<String>, default_branch: Option<RemoteBranch>) -> Self {
-        Self { root: root.to_owned(), checkout, default_branch, by_name: Memo::default() }
+    pub(crate) fn new(root: &Path, checkout: Option<String>, remote: MainRemote) -> Self {
+        Self { root: root.to_owned(), checkout, remote, by_name: Memo::default() }
     }
 
     /// `synced` has the revisions that the workload's owner names.
@@ -83,7 +83,7 @@ impl Revisions {
     }
 
     fn read(&self, name: Option<&String>) -> DeployedBranch {
-        let tip = self.default_branch.as_ref().and_then(|default| match name {
+        let tip = self.remote.default_branch.as_ref().and_then(|default| match name {
             Some(name) => {
                 let reference = format!("refs/remotes/{}/{name}", default.remote);
                 output_of(git_in(&self.root), &["show-ref", "--verify", "--hash", &reference])
@@ -96,7 +96,7 @@ impl Revisions {
             root: self.root.clone(),
             checkout: self.checkout.clone(),
             tip: self.checkout.clone(),
-            default_branch: self.default_branch.clone(),
+            remote: self.remote.clone(),
             ..DeployedBranch::default()
         };
         match tip {
@@ -205,15 +205,15 @@ impl DeployedBranch {
         let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
         let is_shallow = self.tip.is_some() && *self.is_shallow.get_or_init(ask);
 
-        let has_default_branch = self.default_branch.is_some() || self.full_history.is_some();
+        let has_default_branch = self.remote.default_branch.is_some() || self.full_history.is_some();
         is_shallow && !(has_default_branch && self.reaches_back_to(at))
     }
 
     /// Whether the clone has fetched some branches, but not the default one.
     pub(crate) fn lacks_default_branch(&self) -> bool {
-        let branches = format!("refs/remotes/{USUAL_REMOTE}/");
+        let branches = format!("refs/remotes/{}/", self.remote.name);
         let ask = || self.git(&["for-each-ref", "--count=1", &branches]).is_some_and(|listed| !listed.is_empty());
-        self.tip.is_some() && self.default_branch.is_none() && *self.has_remote_branch.get_or_init(ask)
+        self.tip.is_some() && self.remote.default_branch.is_none() && *self.has_remote_branch.get_or_init(ask)
     }
 
     /// The default branch with its whole history, as the remote has it. `None` if that is not downloaded.
@@ -223,7 +223,7 @@ impl DeployedBranch {
 
     fn with_full_history(&self, tools: &Tools) -> Option<Self> {
         let checkout = self.git(&["rev-parse", "--verify", self.checkout.as_deref()?])?;
-        let history = FullHistory::download(tools, &self.root, self.default_branch.as_ref())?;
+        let history = FullHistory::download(tools, &self.root, &self.remote)?;
 
         let branch = Self {
             root: self.root.clone(),
@@ -233,7 +233,7 @@ impl DeployedBranch {
         };
 
         // A force push may have dropped the commits that were deployed.
-        let cloned_tip = self.default_branch.as_ref().map(|default| &default.commit);
+        let cloned_tip = self.remote.default_branch.as_ref().map(|default| &default.commit);
         let dropped =
             cloned_tip.filter(|own| branch.git(&["merge-base", "--is-ancestor", own, &history.tip]).is_none());
         Some(branch.at_tip(dropped.unwrap_or(&history.tip).clone()))

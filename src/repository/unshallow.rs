@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::git::git_in;
-use super::git_commits::RemoteBranch;
+use super::git_commits::MainRemote;
 use super::git_remote::{ONLY_OBJECTS, WITHOUT_PROMPTS, listed_commit};
 use super::render::private_directory;
 use super::render::tool::Tools;
@@ -20,9 +20,6 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The file in which git lists the oldest commits of a shallow clone.
 const SHALLOW: &str = "shallow";
-
-/// The remote of a clone that has no default branch.
-pub(super) const USUAL_REMOTE: &str = "origin";
 
 /// The remote's default branch. Dropping it removes the download.
 #[derive(Debug)]
@@ -33,28 +30,28 @@ pub(crate) struct FullHistory {
 
 impl FullHistory {
     /// Fetches once for each command. `None` if that is not allowed, or fails.
-    pub(super) fn download(tools: &Tools, root: &Path, default_branch: Option<&RemoteBranch>) -> Option<Arc<Self>> {
+    pub(super) fn download(tools: &Tools, root: &Path, remote: &MainRemote) -> Option<Arc<Self>> {
         if tools.is_offline || !tools.fetches_history {
             return None;
         }
-        tools.downloads.history.get_or_init(|| Self::fetch(tools, root, default_branch).map(Arc::new)).clone()
+        tools.downloads.history.get_or_init(|| Self::fetch(tools, root, remote).map(Arc::new)).clone()
     }
 
-    fn fetch(tools: &Tools, root: &Path, default_branch: Option<&RemoteBranch>) -> Option<Self> {
-        let remote = default_branch.map_or(USUAL_REMOTE, |default| &default.remote);
+    fn fetch(tools: &Tools, root: &Path, remote: &MainRemote) -> Option<Self> {
+        let default_branch = remote.default_branch.as_ref();
         let name = default_branch.map_or_else(|| "HEAD".to_owned(), |default| format!("refs/heads/{}", default.branch));
 
         let directory = scratch_like(tools, root)?;
         let request = Request { tools, root, scratch: directory.path(), deadline: Instant::now() + PATIENCE };
 
-        let listed = request.run(&["ls-remote", "--", remote, &name])?;
+        let listed = request.run(&["ls-remote", "--", &remote.name, &name])?;
         let tip = listed_commit(&listed, &name)?;
 
         // With its filter, a partial clone would fetch each old file later, without a time limit.
         let mut arguments = vec!["fetch", "--quiet", "--no-filter"];
         arguments.extend(directory.path().join(SHALLOW).exists().then_some("--unshallow"));
         arguments.extend(ONLY_OBJECTS);
-        arguments.extend(["--", remote, tip]);
+        arguments.extend(["--", &remote.name, tip]);
         request.run(&arguments)?;
 
         Some(Self { directory, tip: tip.to_owned() })

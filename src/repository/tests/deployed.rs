@@ -237,7 +237,8 @@ fn an_undeployed_value_may_replace_one_from_outside_git(#[case] date: &str, #[ca
 pub(super) fn publish(tree: &mut WorkTree) {
     let output = Command::new("git").args(["rev-parse", "HEAD"]).current_dir(tree.directory.path()).output().unwrap();
     let commit = String::from_utf8(output.stdout).unwrap().trim().to_owned();
-    tree.default_branch = Some(git_commits::RemoteBranch { remote: "origin".into(), branch: "main".into(), commit });
+    tree.remote.default_branch =
+        Some(git_commits::RemoteBranch { remote: "origin".into(), branch: "main".into(), commit });
 }
 
 #[test]
@@ -267,7 +268,7 @@ fn a_branch_may_correct_a_source_that_contradicts_the_cluster() {
     assert_eq!(source(&tree).as_deref(), Some("eu.yaml"));
 }
 
-fn with_level(level: &str) -> String {
+pub(super) fn with_level(level: &str) -> String {
     WEB.replace("image: log", &format!("image: log\n        env: [{{name: LEVEL, value: {level}}}]"))
 }
 

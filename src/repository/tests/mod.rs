@@ -83,7 +83,7 @@ struct WorkTree {
     remotes: Vec<String>,
     options: PlacementOptions,
     workload_name: &'static str,
-    default_branch: Option<git_commits::RemoteBranch>,
+    remote: git_commits::MainRemote,
 }
 
 impl WorkTree {
@@ -91,7 +91,8 @@ impl WorkTree {
         let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
         let directory = tempfile::tempdir().unwrap();
-        Self { directory, names, tools, live, remotes, options, workload_name: "web", default_branch: None }.with(files)
+        let remote = git_commits::MainRemote { name: "origin".to_owned(), default_branch: None };
+        Self { directory, names, tools, live, remotes, options, workload_name: "web", remote }.with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -159,7 +160,7 @@ impl WorkTree {
         files.revisions = revisions::Revisions::new(
             self.directory.path(),
             has_history.then(|| "HEAD".to_owned()),
-            self.default_branch.clone(),
+            self.remote.clone(),
         );
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload =

@@ -14,18 +14,22 @@ use super::sizes::declare;
 use super::*;
 
 /// The remote, in a place that git does not take for a part of the work tree.
-const REMOTE: &str = ".git/remote";
+pub(super) const REMOTE: &str = ".git/remote";
 
 /// Leaves the clone only its last commit.
 pub(super) fn shallow(mut tree: WorkTree) -> WorkTree {
     git(&tree, AFTER, &["clone", "--quiet", "--bare", "--no-local", ".", REMOTE]);
     git(&tree, AFTER, &["remote", "add", "origin", REMOTE]);
     git(&tree, AFTER, &["fetch", "--quiet", "--depth=1", "origin", "HEAD"]);
-    git(&tree, AFTER, &["reflog", "expire", "--expire=all", "--all"]);
-    git(&tree, AFTER, &["gc", "--quiet", "--prune=all"]);
+    drop_unreachable_commits(&tree);
 
     tree.tools = Tools { is_offline: false, fetches_history: true, ..tree.tools };
     tree
+}
+
+pub(super) fn drop_unreachable_commits(tree: &WorkTree) {
+    git(tree, AFTER, &["reflog", "expire", "--expire=all", "--all"]);
+    git(tree, AFTER, &["gc", "--quiet", "--prune=all"]);
 }
 
 pub(super) fn without_remote(mut tree: WorkTree) -> WorkTree {
