@@ -7,6 +7,7 @@ use super::CONFIG_FILE;
 use super::consumers::Consumer;
 use super::error::PlacementError;
 use super::identify::Basis;
+use super::revisions::coverage::MissingHistory;
 use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,8 +74,8 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
-    /// Another source may have had the live values before a change that waits for its deploy.
-    ShallowClone,
+    /// Another source may have the live values in a commit that the clone lacks.
+    MissingHistory(MissingHistory),
     PodLabelsDiffer {
         origin: String,
     },
@@ -135,7 +136,7 @@ impl Doubt {
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
             | Self::RevisionOfOtherSource { .. }
-            | Self::ShallowClone
+            | Self::MissingHistory(_)
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
@@ -167,7 +168,7 @@ impl Doubt {
 
     /// Whether another file or helmfile environment may be the source, so that a declaration ends the doubt.
     pub(crate) const fn is_about_rival(&self) -> bool {
-        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::ShallowClone)
+        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::MissingHistory(_))
     }
 
     pub(crate) const fn is_about_rendering(&self) -> bool {
@@ -220,9 +221,7 @@ impl fmt::Display for Doubt {
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
             }
-            Self::ShallowClone => f.write_str(
-                "this shallow clone does not show whether another source was deployed; run `git fetch --unshallow`",
-            ),
+            Self::MissingHistory(missing) => missing.fmt(f),
             Self::PodLabelsDiffer { origin } => {
                 write!(f, "{origin} renders pod labels that the live workload does not have")
             }
@@ -350,7 +349,7 @@ mod tests {
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
-    #[case(Doubt::ShallowClone, NEVER)]
+    #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]

@@ -47,7 +47,6 @@ pub(crate) mod remote_url;
 mod render;
 mod revisions;
 mod saved;
-mod unshallow;
 
 pub use self::advice::Advice;
 pub(crate) use self::ahead::{PredictedRender, Request};

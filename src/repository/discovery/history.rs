@@ -10,6 +10,7 @@ use crate::repository::files::{Edits, Files, Snapshot};
 use crate::repository::live::LiveSource;
 use crate::repository::render::tool::Tools;
 use crate::repository::revisions::DeployedBranch;
+use crate::repository::revisions::coverage::{Coverage, CoveringBranch, Period};
 
 /// How much older than its deploy the deployed commit may be.
 const DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(24);
@@ -19,7 +20,7 @@ const OTHER_DEPLOY_DELAY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// A revision is given as the edits that turn the checked-out files into it.
 ///
-/// Every method but `tip` may download the history that a shallow or single-branch clone lacks.
+/// Every method but `tip` may download the history that the clone lacks.
 pub(crate) struct DeployHistory<'a> {
     files: &'a Files,
     live: &'a LiveSource,
@@ -51,12 +52,12 @@ impl<'a> DeployHistory<'a> {
 
     /// The branch, if possible with every commit from which the workload may have its values.
     pub(crate) fn branch(&self) -> Arc<DeployedBranch> {
-        self.branch_since(self.oldest_deployable())
+        self.covering(self.oldest_deployable()).branch
     }
 
-    /// Whether a shallow clone still hides some of those commits.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.needs_history() && self.branch().is_cut_off_after(self.oldest_deployable())
+    /// Whether it has all of those commits.
+    pub(crate) fn coverage(&self) -> Coverage {
+        self.covering(self.oldest_deployable()).coverage
     }
 
     /// The revisions of the files from which the workload may have been deployed.
@@ -89,26 +90,21 @@ impl<'a> DeployHistory<'a> {
     /// The values that a file has had since another release was deployed, or else recently.
     pub(crate) fn values_since(&self, file: &str, since: Option<Timestamp>) -> Vec<Value> {
         let since = since.unwrap_or_else(|| self.before_deploy(OTHER_DEPLOY_DELAY));
-        let revisions = self.branch_since(since).revisions(&[file.to_owned()], since, self.deployed_at);
+        let revisions = self.covering(since).branch.revisions(&[file.to_owned()], since, self.deployed_at);
         revisions.iter().map(|edits| Snapshot { files: self.files, edits }.values(file)).collect()
     }
 
-    /// Whether a shallow clone still hides recent values of the files.
-    pub(crate) fn lacks_recent_values(&self) -> bool {
-        let since = self.before_deploy(OTHER_DEPLOY_DELAY);
-        self.needs_history() && self.branch_since(since).is_cut_off_after(since)
+    /// Whether [`Self::values_since`] has all recent values.
+    pub(crate) fn recent_coverage(&self) -> Coverage {
+        self.covering(self.before_deploy(OTHER_DEPLOY_DELAY)).coverage
     }
 
-    fn branch_since(&self, since: Timestamp) -> Arc<DeployedBranch> {
-        let is_wanted =
-            self.needs_history() && (self.cloned.is_cut_off_after(since) || self.cloned.lacks_default_branch());
-        let unshallowed = is_wanted.then(|| self.cloned.unshallowed(self.tools));
-        unshallowed.flatten().unwrap_or_else(|| Arc::clone(&self.cloned))
-    }
-
-    /// The history does not matter if Argo CD or Flux names the source.
-    const fn needs_history(&self) -> bool {
-        self.live.owners.is_empty()
+    fn covering(&self, since: Timestamp) -> CoveringBranch {
+        // The history does not matter if Argo CD or Flux names the source.
+        if !self.live.owners.is_empty() {
+            return CoveringBranch { branch: Arc::clone(&self.cloned), coverage: Coverage::Complete };
+        }
+        self.cloned.covering(Period { since, until: self.live.deployed_at() }, self.tools)
     }
 
     fn oldest_deployable(&self) -> Timestamp {

@@ -3,10 +3,12 @@
 use serde_json::Value;
 
 use crate::repository::Naming;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::files::Snapshot;
+use crate::repository::revisions::coverage::Coverage;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Basis {
@@ -29,7 +31,7 @@ pub(crate) struct Source {
     pub basis: Basis,
     /// Why the pipeline may not be the one that deploys the workload.
     pub doubts: Doubts,
-    /// Says that only resources, replicas or tags have singled it out.
+    /// What makes the choice weaker, although nothing speaks against it.
     pub note: Option<String>,
     /// Argo CD or Flux deploys it, whatever the basis, so scripts are not needed to tell what deploys the workload.
     pub is_named_by_owner: bool,
@@ -82,6 +84,20 @@ impl Source {
 
     pub(super) fn doubted(self, doubts: impl IntoIterator<Item = Doubt>) -> Self {
         Self { doubts: self.doubts.with(doubts), ..self }
+    }
+
+    /// For a guess among several sources. It holds only if kapr has read every commit that may have been deployed.
+    pub(super) fn guessed_among_several(self, subject: Subject<'_>) -> Self {
+        match DeployHistory::of(subject).coverage() {
+            Coverage::Complete => self,
+            Coverage::Missing(missing) => self.doubted([Doubt::MissingHistory(missing)]),
+            Coverage::Unchecked => {
+                let chosen = self.resolved.leaf.label();
+                let note =
+                    format!("{chosen} fits best as of the last fetch; the remote was not checked for newer commits");
+                Self { note: Some(note), ..self }
+            }
+        }
     }
 
     /// For a search that has narrowed its naming by itself.

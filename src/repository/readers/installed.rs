@@ -160,7 +160,7 @@ fn with_overrides(subject: Subject<'_>, release: &ReleaseValues, file: &str, val
     let history = DeployHistory::of(subject);
     let earlier = history.values_since(file, None);
     let with_its_keys = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given));
-    let given = with_its_keys.or_else(|| history.lacks_recent_values().then_some(values))?;
+    let given = with_its_keys.or_else(|| history.recent_coverage().is_missing().then_some(values))?;
 
     let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
     let reading = Reading { given: given.clone(), overridden };

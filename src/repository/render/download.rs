@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -16,7 +16,7 @@ use crate::manifest::path::json_documents;
 use crate::repository::discovery::owner::repository_name;
 use crate::repository::json::{items, string};
 use crate::repository::memo::Memo;
-use crate::repository::unshallow::FullHistory;
+use crate::repository::revisions::download::RemoteHistory;
 
 /// Keeps helm from changing the user's cache of repository indexes.
 const OWN_CACHE: &str = "--repository-cache=cache";
@@ -29,7 +29,7 @@ pub struct Downloads {
     charts: Memo<ChartSource, Result<Arc<Kept>, String>>,
     /// By the name of a chart.
     repositories: Memo<String, Vec<String>>,
-    pub(in crate::repository) history: OnceLock<Option<Arc<FullHistory>>>,
+    pub(in crate::repository) history: RemoteHistory,
 }
 
 #[derive(Debug)]

@@ -69,7 +69,7 @@ pub struct Tools {
     pub timeout: Duration,
     /// Do not download charts, remote bases or git history.
     pub is_offline: bool,
-    /// Download the history that a shallow or single-branch clone lacks, once an old version of a file is needed.
+    /// Download the history that the clone lacks, once an old version of a file is needed.
     pub fetches_history: bool,
     /// The files may be someone else's, so no other repository on this machine is read, and no plugin with unknown paths runs.
     pub is_untrusted: bool,

@@ -14,10 +14,8 @@ use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
-use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use crate::repository::discovery::subject::Subject;
-use crate::repository::doubt::Doubt;
 use crate::repository::files::{Snapshot, is_kustomization, is_yaml};
 use crate::repository::identify::{Sought, Source};
 use crate::repository::{Naming, json};
@@ -198,7 +196,8 @@ fn select_by_facts(
     let subject = sought.subject;
     prefer(&mut sources, |source| source.rendered.is_some());
     prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
-    let doubt = shallow_clone(subject, naming, &sources);
+    // The candidates of a Helm release have been compared with its values before.
+    let is_guess = sources.len() > 1 && subject.live.release.is_none() && !naming.names_source();
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {
@@ -235,20 +234,14 @@ fn select_by_facts(
         let files = possible.filter_map(|source| selecting_file(subject, source, &sources)).collect();
         return Err(PlacementError::Ambiguous { workload, origins, files });
     }
-    let selected = sources.swap_remove(0).doubted(doubt);
+    let selected = sources.swap_remove(0);
+    let selected = if is_guess { selected.guessed_among_several(subject) } else { selected };
     let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);
     };
     let reason =
         format!("{} may be its source too, but cannot be rendered: {}", failure.pipeline.label(), failure.reason);
     Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
-}
-
-/// Without the history, a choice between manifests may rest on a change that waits for its deploy. For a Helm release,
-/// `rival.rs` decides that.
-fn shallow_clone(subject: Subject<'_>, naming: &Naming, sources: &[Source]) -> Option<Doubt> {
-    let is_guess = sources.len() > 1 && subject.live.release.is_none() && !naming.names_source();
-    (is_guess && DeployHistory::of(subject).is_cut_off()).then_some(Doubt::ShallowClone)
 }
 
 /// A file that selects `source` among `all` when it is named with a flag.

@@ -6,7 +6,7 @@ use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{InstalledValues, former_versions, installed_values, is_or_was_identical};
-use super::similar::{Rival, strongest_rival};
+use super::similar::{Rival, alternatives, strongest_rival};
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -33,19 +33,11 @@ pub(super) fn confirm(
         check_declared_release(subject, snapshot, naming, helm)?;
     }
 
-    let mut doubts = Vec::from_iter(values_mismatch(subject, snapshot, naming, &selected.resolved.leaf));
+    let mismatch = values_mismatch(subject, snapshot, naming, &selected.resolved.leaf);
+    let mut selected = selected.doubted(mismatch);
+    let mut doubts = Vec::new();
     if naming.named_file().is_none() {
-        if let Some(Rival { rivalry, file }) = rival_file(subject, snapshot, &selected.resolved.leaf) {
-            let Some(doubt) = rivalry.doubt(file.to_owned()) else {
-                let origins = vec![selected.pipeline.label(), file.to_owned()];
-                return Err(PlacementError::Ambiguous {
-                    workload: subject.workload.clone(),
-                    origins,
-                    files: Vec::new(),
-                });
-            };
-            doubts.push(doubt);
-        }
+        selected = weigh_similar_files(subject, snapshot, selected)?;
 
         doubts.extend(without_installed_values(subject, &selected));
         doubts.extend(possible_base(subject, snapshot, &selected));
@@ -105,14 +97,34 @@ fn former_layer<'a>(
     Some(versions.iter().find(|version| installed.is_supplier(&version.values, &differing))?.file)
 }
 
-/// Leaves a release with a further layer to [`values_mismatch`].
-fn rival_file<'a>(subject: Subject<'a>, snapshot: Snapshot<'a>, leaf: &'a Build) -> Option<Rival<'a>> {
-    let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = leaf else { return None };
-    let installed = installed_values(subject, snapshot)?;
+/// Compares a plain Helm release with the files that it may have in place of the selected one. Leaves a release with a
+/// further layer to [`values_mismatch`].
+fn weigh_similar_files(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    selected: Source,
+) -> Result<Source, PlacementError> {
+    let Build::Helm(HelmBuild { files, helmfile: None, uses_release_values: true, .. }) = &selected.resolved.leaf
+    else {
+        return Ok(selected);
+    };
+    let Some(installed) = installed_values(subject, snapshot) else { return Ok(selected) };
 
     let is_identical = files.last().is_some_and(|file| is_or_was_identical(subject, snapshot, file));
     let has_further_layer = !is_identical && installed.other_layer(&installed.merged(files)).is_some();
-    if has_further_layer { None } else { strongest_rival(subject, installed, files) }
+    let others = if has_further_layer { Vec::new() } else { alternatives(subject, installed, files) };
+    if others.is_empty() {
+        return Ok(selected);
+    }
+
+    let Some(Rival { rivalry, file }) = strongest_rival(subject, installed, files, &others) else {
+        return Ok(selected.guessed_among_several(subject));
+    };
+    let Some(doubt) = rivalry.doubt(file.to_owned()) else {
+        let origins = vec![selected.pipeline.label(), file.to_owned()];
+        return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
+    };
+    Ok(selected.doubted([doubt]))
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

@@ -22,6 +22,7 @@ use crate::repository::files::{Snapshot, folder};
 use crate::repository::memo::Memo;
 use crate::repository::render::build::{Build, HelmBuild};
 use crate::repository::render::helm::user_values;
+use crate::repository::revisions::coverage::{Coverage, MissingHistory};
 
 /// The most other values files that are tried. Each may take a render.
 const MAX_RIVAL_FILES: usize = 4;
@@ -146,7 +147,7 @@ pub(super) fn contradiction(
     rival: String,
 ) -> PlacementError {
     let fields = field_list(&own.fields() - &other.fields());
-    let is_clone_cut_off = DeployHistory::of(subject).is_cut_off();
+    let is_clone_cut_off = DeployHistory::of(subject).coverage() == Coverage::Missing(MissingHistory::OldCommits);
     PlacementError::OtherEnvironment { workload: subject.workload.to_string(), origin, fields, rival, is_clone_cut_off }
 }
 

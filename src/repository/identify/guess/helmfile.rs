@@ -168,7 +168,10 @@ fn select_environment<'a>(
         return Err(PlacementError::Ambiguous { workload, origins, files });
     }
     let selected = select_among(sought, snapshot, naming, vec![twins.remove(0)])?;
-    Ok(Source { doubts, twins, ..selected })
+    let selected = Source { doubts, twins, ..selected };
+
+    let is_guess = all.len() > candidates.len() && !naming.names_source();
+    Ok(if is_guess { selected.guessed_among_several(subject) } else { selected })
 }
 
 /// A file that `release` reads, and that the same release does not read in any other environment.

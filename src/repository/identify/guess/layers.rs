@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
 use super::release::{InstalledValues, former_versions, installed_values, prefer_identical};
-use super::similar::strongest_rival;
+use super::similar::{alternatives, strongest_rival};
 use crate::repository::discovery::declaration::looks_shared;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, ancestors, folder};
 use crate::repository::identify::Sought;
@@ -43,7 +44,10 @@ pub(crate) fn only_layers(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<
     let lacks_layer = installed.other_layer(&values).is_some()
         || former.iter().any(|version| installed.is_supplier(&version.values, &missing));
     let fits_now = own_files.contains(&layers.last()?.as_str());
-    let has_rival = strongest_rival(subject, installed, &layers).is_some();
+
+    let others = alternatives(subject, installed, &layers);
+    let may_hide_rival = !others.is_empty() && DeployHistory::of(subject).coverage().is_missing();
+    let has_rival = may_hide_rival || strongest_rival(subject, installed, &layers, &others).is_some();
     (fits_now && !lacks_layer && !has_rival).then_some(layers)
 }
 

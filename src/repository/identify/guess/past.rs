@@ -34,8 +34,6 @@ pub(crate) struct Past {
     pub(super) revisions: Vec<AtRevision>,
     /// How each version since the installation differs from the installed values, if Helm has dropped revisions.
     pub(super) gaps_since_install: Vec<Gap>,
-    /// The clone is shallow, and the older versions were not downloaded.
-    pub(super) is_cut_off: bool,
 }
 
 /// How a source compares with the replicas and resources of the installed release, which are its **sizes**.
@@ -171,14 +169,7 @@ impl Past {
         let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();
         let recent = recent.iter().map(|edits| versions.values(edits).clone()).collect::<Vec<_>>();
         let gap = gap(&recent[0], installed.config);
-        Self {
-            name: source.name.to_owned(),
-            sizes: size_fit(installed, &recent),
-            gap,
-            revisions,
-            gaps_since_install,
-            is_cut_off: history.is_cut_off(),
-        }
+        Self { name: source.name.to_owned(), sizes: size_fit(installed, &recent), gap, revisions, gaps_since_install }
     }
 }
 

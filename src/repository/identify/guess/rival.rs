@@ -11,7 +11,6 @@
 //! | has those sizes, but one fact contradicts it | a doubt |
 //! | has matched an earlier revision in any other way | a doubt |
 //! | has had the installed values before the oldest revision that Helm has kept | a doubt |
-//! | may have had them before the start of a shallow clone whose history was not downloaded | a doubt |
 //!
 //! A revision does not count if the release has since followed a change that only the chosen source has made, or if it
 //! lies between two revisions of the chosen source. Otherwise it counts however many fields differ, because `--set` can
@@ -32,23 +31,17 @@ pub(super) enum Rivalry {
     HadRevision(u64),
     /// Only it has the installed sizes, but a fact has contradicted it in every revision.
     OnlySizes,
-    /// The clone lacks the history that could rule it out.
-    ShallowClone,
 }
 
 impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
         let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
-        let by_shallow_clone = other.past.is_cut_off.then_some(Self::ShallowClone);
-        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_sizes(), by_shallow_clone]
-            .into_iter()
-            .flatten()
-            .min()
+        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_sizes()].into_iter().flatten().min()
     }
 
     /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
-    /// because a hotfix may have set them. Nor does a shallow clone, in which every source is a rival.
+    /// because a hotfix may have set them.
     pub(super) const fn may_be_declared(self) -> bool {
         matches!(self, Self::Undecided | Self::HadRevision(_))
     }
@@ -58,7 +51,6 @@ impl Rivalry {
         match self {
             Self::Undecided => None,
             Self::HadRevision(revision) => Some(Doubt::RevisionOfOtherSource { other, revision }),
-            Self::ShallowClone => Some(Doubt::ShallowClone),
             Self::OnlySizes => Some(Doubt::SizesOfOtherSource { other }),
         }
     }

@@ -20,13 +20,13 @@ pub(super) struct Rival<'a> {
     pub file: &'a str,
 }
 
-/// The strongest rival of the last of these values files of a plain Helm release.
-pub(super) fn strongest_rival<'a>(
+/// The files that the release may have in place of the last of these values files.
+pub(super) fn alternatives<'a>(
     subject: Subject<'a>,
     installed: InstalledValues<'a>,
     layers: &'a [String],
-) -> Option<Rival<'a>> {
-    let (last, below) = layers.split_last()?;
+) -> Vec<&'a str> {
+    let Some(last) = layers.last() else { return Vec::new() };
 
     let mut files = similar_files(installed, layers);
     let former = former_versions(subject, installed).into_iter().filter(|one| installed.is_identical(&one.values));
@@ -36,9 +36,20 @@ pub(super) fn strongest_rival<'a>(
     files.push(last);
     drop_files_of_other_releases(&mut files, subject.release_name(), &subject.live.release_names);
     files.retain(|file| layers.iter().all(|layer| layer != file));
+    files
+}
 
-    let own = (!files.is_empty()).then(|| compare(subject, installed, layers))?;
-    let rivals = files.into_iter().filter_map(|file| {
+/// The strongest rival among those files.
+pub(super) fn strongest_rival<'a>(
+    subject: Subject<'_>,
+    installed: InstalledValues<'_>,
+    layers: &[String],
+    files: &[&'a str],
+) -> Option<Rival<'a>> {
+    let (_, below) = layers.split_last().filter(|_| !files.is_empty())?;
+
+    let own = compare(subject, installed, layers);
+    let rivals = files.iter().copied().filter_map(|file| {
         let other = compare(subject, installed, &[below, &[file.to_owned()]].concat());
         Some(Rival { rivalry: Rivalry::between(&own, &other)?, file })
     });

@@ -1,6 +1,9 @@
 //! What the deployed branch has, and has recently had. Its tip may still wait for a deploy, so the cluster may have an
 //! earlier revision.
 
+pub(crate) mod coverage;
+pub(super) mod download;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -8,6 +11,8 @@ use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
 
+use self::coverage::Coverage;
+use self::download::FullHistory;
 use super::CONFIG_FILE;
 use super::deploy::HEAD;
 use super::files::{Edits, is_yaml};
@@ -15,8 +20,6 @@ use super::git::{LoggedCommit, git_in, split_log, split_nul};
 use super::git_commits::MainRemote;
 use super::git_tree::{Blob, read_all};
 use super::memo::Memo;
-use super::render::tool::Tools;
-use super::unshallow::FullHistory;
 
 /// The most changes of the same files that are read.
 const MAX_CHANGES: usize = 10;
@@ -54,8 +57,9 @@ pub(crate) struct DeployedBranch {
     /// The commits that have added or renamed files.
     arrivals: OnceLock<Vec<Change>>,
     is_shallow: OnceLock<bool>,
-    has_remote_branch: OnceLock<bool>,
-    unshallowed: OnceLock<Option<Arc<Self>>>,
+    coverage_without_default: OnceLock<Coverage>,
+    /// The default branch as the remote has it.
+    downloaded: OnceLock<Option<Arc<Self>>>,
     commits_by_time: Memo<Timestamp, Option<String>>,
     /// For a commit, the names that it has for the files that have been renamed since.
     former_names: Memo<String, Arc<BTreeMap<String, String>>>,
@@ -198,45 +202,6 @@ impl DeployedBranch {
     /// Whether the clone has the commit that was current at that time.
     pub(crate) fn reaches_back_to(&self, at: Timestamp) -> bool {
         self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at) || self.commit_at(at).is_some()
-    }
-
-    /// Whether the clone is shallow, and either starts after that time or lacks the default branch.
-    pub(crate) fn is_cut_off_after(&self, at: Timestamp) -> bool {
-        let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
-        let is_shallow = self.tip.is_some() && *self.is_shallow.get_or_init(ask);
-
-        let has_default_branch = self.remote.default_branch.is_some() || self.full_history.is_some();
-        is_shallow && !(has_default_branch && self.reaches_back_to(at))
-    }
-
-    /// Whether the clone has fetched some branches, but not the default one.
-    pub(crate) fn lacks_default_branch(&self) -> bool {
-        let branches = format!("refs/remotes/{}/", self.remote.name);
-        let ask = || self.git(&["for-each-ref", "--count=1", &branches]).is_some_and(|listed| !listed.is_empty());
-        self.tip.is_some() && self.remote.default_branch.is_none() && *self.has_remote_branch.get_or_init(ask)
-    }
-
-    /// The default branch with its whole history, as the remote has it. `None` if that is not downloaded.
-    pub(crate) fn unshallowed(&self, tools: &Tools) -> Option<Arc<Self>> {
-        self.unshallowed.get_or_init(|| self.with_full_history(tools).map(Arc::new)).clone()
-    }
-
-    fn with_full_history(&self, tools: &Tools) -> Option<Self> {
-        let checkout = self.git(&["rev-parse", "--verify", self.checkout.as_deref()?])?;
-        let history = FullHistory::download(tools, &self.root, &self.remote)?;
-
-        let branch = Self {
-            root: self.root.clone(),
-            checkout: Some(checkout.trim().to_owned()),
-            full_history: Some(Arc::clone(&history)),
-            ..Self::default()
-        };
-
-        // A force push may have dropped the commits that were deployed.
-        let cloned_tip = self.remote.default_branch.as_ref().map(|default| &default.commit);
-        let dropped =
-            cloned_tip.filter(|own| branch.git(&["merge-base", "--is-ancestor", own, &history.tip]).is_none());
-        Some(branch.at_tip(dropped.unwrap_or(&history.tip).clone()))
     }
 
     fn commit_at(&self, at: Timestamp) -> Option<String> {
