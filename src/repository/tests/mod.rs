@@ -36,6 +36,7 @@ mod shallow;
 mod shared_paths;
 mod sizes;
 mod sparse_values;
+mod stale;
 mod values_from;
 mod without_tools;
 
