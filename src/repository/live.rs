@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::discovery::owner::application_sources;
 use super::files::join;
+use super::hand_edits::writes_selector;
 use super::json::{self, string};
 use super::operated::Operated;
 use crate::core::model::workload::managed_by::Deployer;
@@ -171,8 +172,7 @@ impl LiveSource {
         self.release_name().is_some() && self.owner().is_none_or(|owner| owner.kind == OwnerKind::HelmRelease)
     }
 
-    /// When Helm or an apply has last changed the workload, or an earlier time if that is not known. A patch by hand does
-    /// not write the selector.
+    /// When Helm or an apply has last changed the workload, or an earlier time if that is not known.
     pub(crate) fn deployed_at(&self) -> Timestamp {
         if let Some(release) = &self.release {
             return string(&release["deployedAt"]).parse().unwrap_or(Timestamp::MIN);
@@ -180,7 +180,7 @@ impl LiveSource {
 
         let metadata = &self.workload["metadata"];
         let writes = json::items(&metadata["managedFields"]).iter();
-        let deploys = writes.filter(|entry| !entry["fieldsV1"]["f:spec"]["f:selector"].is_null());
+        let deploys = writes.filter(|entry| writes_selector(entry));
         let times = deploys.map(|entry| &entry["time"]).chain([&metadata["creationTimestamp"]]);
         times.filter_map(|time| string(time).parse().ok()).max().unwrap_or(Timestamp::MIN)
     }

@@ -32,6 +32,7 @@ pub(crate) mod git_history;
 pub(crate) mod git_remote;
 pub(crate) mod git_revert;
 mod git_tree;
+mod hand_edits;
 mod identify;
 pub(crate) mod ignore_rule;
 pub mod images;

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::{Rendition, SourceQuery, container_values, is_container_quantity};
 use crate::core::model::resources::ContainerResources;
+use crate::repository::hand_edits::last_applied;
 use crate::repository::json::{self, string};
 use crate::repository::live::LiveSource;
 
@@ -23,10 +24,7 @@ impl LiveSource {
     /// The manifest that Helm or a client-side apply has last applied.
     fn applied_manifest(&self) -> Option<Value> {
         let live = &self.workload;
-        let Some(release) = &self.release else {
-            let annotation = &live["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
-            return serde_json::from_str(annotation.as_str()?).ok();
-        };
+        let Some(release) = &self.release else { return last_applied(live) };
 
         let documents = string(&release["installed"]["manifest"]).split("\n---");
         let mut objects = documents.filter_map(|document| serde_saphyr::from_str::<Value>(document).ok());

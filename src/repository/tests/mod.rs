@@ -2,6 +2,7 @@
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod ahead;
+mod by_hand;
 mod chain;
 mod committed;
 mod confinement;

@@ -12,6 +12,7 @@ use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
+use super::workload_sizes::sizes_of_other;
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
@@ -198,6 +199,7 @@ fn select_by_facts(
     prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
     // The candidates of a Helm release have been compared with its values before.
     let is_guess = sources.len() > 1 && subject.live.release.is_none() && !naming.names_source();
+    let guessed_among = is_guess.then(|| sources.clone());
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {
@@ -234,8 +236,12 @@ fn select_by_facts(
         let files = possible.filter_map(|source| selecting_file(subject, source, &sources)).collect();
         return Err(PlacementError::Ambiguous { workload, origins, files });
     }
-    let selected = sources.swap_remove(0);
-    let selected = if is_guess { selected.guessed_among_several(subject) } else { selected };
+
+    let mut selected = sources.swap_remove(0);
+    if let Some(all) = guessed_among.filter(|_| subject.live.owners.is_empty()) {
+        let doubt = sizes_of_other(subject, snapshot, &selected, &all);
+        selected = selected.doubted(doubt).guessed_among_several(subject);
+    }
     let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);
     };

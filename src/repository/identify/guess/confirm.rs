@@ -35,17 +35,18 @@ pub(super) fn confirm(
 
     let mismatch = values_mismatch(subject, snapshot, naming, &selected.resolved.leaf);
     let mut selected = selected.doubted(mismatch);
-    let mut doubts = Vec::new();
     if naming.named_file().is_none() {
         selected = weigh_similar_files(subject, snapshot, selected)?;
 
-        doubts.extend(without_installed_values(subject, &selected));
-        doubts.extend(possible_base(subject, snapshot, &selected));
-        doubts.extend(label_mismatch(subject, &selected));
-        doubts.extend(found_only_by_name(sought, snapshot, &selected.resolved.leaf));
+        let doubts = [
+            without_installed_values(subject, &selected),
+            possible_base(subject, snapshot, &selected),
+            label_mismatch(subject, &selected),
+            found_only_by_name(sought, snapshot, &selected.resolved.leaf),
+        ];
+        selected = selected.doubted(doubts.into_iter().flatten());
     }
 
-    let selected = selected.doubted(doubts);
     selected.doubts.check(selected.basis, subject.workload, &selected.pipeline.label())?;
     Ok(selected)
 }

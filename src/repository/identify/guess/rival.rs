@@ -37,7 +37,23 @@ impl Rivalry {
     /// `None` if `other` is no rival.
     pub(super) fn between(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
         let pair = Pair { chosen, other, from_outside_git: fields_from_outside_git(&chosen.past)? };
-        [pair.by_revisions(), pair.by_dropped_revisions(), pair.by_sizes()].into_iter().flatten().min()
+        [pair.by_revisions(), pair.by_dropped_revisions(), Self::by_sizes(chosen, other)].into_iter().flatten().min()
+    }
+
+    /// A fact that contradicts both sources does not count.
+    pub(super) fn by_sizes(chosen: &Mismatch, other: &Mismatch) -> Option<Self> {
+        let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&chosen.past.sizes, &other.past.sizes) else {
+            return None;
+        };
+
+        match contradicted.iter().filter(|field| !chosen.source.contains_key(*field)).collect::<Vec<_>>()[..] {
+            [] => Some(Self::Undecided),
+            [field] => {
+                let live = other.live.get(field).map_or("", String::as_str);
+                (!names(live, &chosen.past, &other.past)).then_some(Self::OnlySizes)
+            }
+            _ => None,
+        }
     }
 
     /// Whether the user may declare the rival, although the facts speak against it. Sizes alone do not allow that,
@@ -177,23 +193,6 @@ impl Pair<'_> {
 
         let may_be_reused = is_unchanged && has_matched && !self.is_match(&past.gap);
         may_be_reused.then_some(Rivalry::HadRevision(oldest.revision.number))
-    }
-
-    /// A fact that contradicts both sources does not count.
-    fn by_sizes(&self) -> Option<Rivalry> {
-        let (SizeFit::Never, SizeFit::Installed { contradicted }) = (&self.chosen.past.sizes, &self.other.past.sizes)
-        else {
-            return None;
-        };
-
-        match contradicted.iter().filter(|field| !self.chosen.source.contains_key(*field)).collect::<Vec<_>>()[..] {
-            [] => Some(Rivalry::Undecided),
-            [field] => {
-                let live = self.other.live.get(field).map_or("", String::as_str);
-                (!names(live, &self.chosen.past, &self.other.past)).then_some(Rivalry::OnlySizes)
-            }
-            _ => None,
-        }
     }
 
     /// Whether an installed value that `mismatch` contradicts names the chosen source.

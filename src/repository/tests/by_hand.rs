@@ -1,0 +1,122 @@
+//! A change that has bypassed git can make a workload look like another environment's.
+
+use rstest::rstest;
+
+use super::deployed::{BEFORE, LONG_BEFORE, commit, manifests, with_level};
+use super::followed::{Outcome, doubted, outcome, verified};
+use super::*;
+
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
+/// `eu/web.yaml` has the level `debug`. The live workload and `us/web.yaml` have `info`.
+fn environments() -> WorkTree {
+    manifests(LONG_BEFORE)
+}
+
+fn applied(mut tree: WorkTree, manifest: &str) -> WorkTree {
+    tree.live.workload["metadata"]["annotations"][LAST_APPLIED] = json!(json_documents(manifest)[0].to_string());
+    tree
+}
+
+fn deployer(operation: &str) -> Value {
+    json!({"manager": "kubectl", "operation": operation, "fieldsV1": {"f:spec": {"f:selector": {}}}})
+}
+
+/// The entry of `managedFields` for an update of these fields of a container.
+fn update(manager: &str, container: &str, fields: &Value) -> Value {
+    let containers = json!({format!("k:{}", json!({"name": container})): fields});
+    let fields = json!({"f:spec": {"f:template": {"f:spec": {"f:containers": containers}}}});
+    json!({"manager": manager, "operation": "Update", "fieldsV1": fields})
+}
+
+fn update_of_variable(manager: &str, name: &str) -> Value {
+    update(manager, "log", &json!({"f:env": {format!("k:{}", json!({"name": name})): {"f:value": {}}}}))
+}
+
+fn larger(manifest: &str) -> String {
+    manifest.replace("100m", "900m")
+}
+
+#[rstest]
+#[case::from_the_other_file("debug", Outcome::Asked)]
+#[case::from_the_same_file("info", verified("us"))]
+#[case::from_neither("error", verified("us"))]
+fn a_setting_counts_as_it_was_applied_too(#[case] level: &str, #[case] want: Outcome) {
+    assert_eq!(outcome(&applied(environments(), &with_level(level))), want);
+}
+
+#[rstest]
+#[case::added(WEB, &with_level("info"))]
+#[case::removed(&with_level("debug"), WEB)]
+fn a_setting_that_only_one_side_has_chooses_nothing(#[case] eu: &str, #[case] us: &str) {
+    let mut tree = environments();
+    commit(&mut tree, LONG_BEFORE, "eu/web.yaml", &format!("# eu\n{eu}"));
+    commit(&mut tree, BEFORE, "us/web.yaml", &format!("# us\n{us}"));
+    tree.live.workload["spec"] = json_documents(us)[0]["spec"].clone();
+    assert_eq!(outcome(&tree), verified("us"));
+
+    assert_eq!(outcome(&applied(tree, eu)), Outcome::Asked);
+}
+
+#[rstest]
+#[case::after_a_server_side_apply("Apply", update_of_variable("kubectl-set", "LEVEL"), Outcome::Asked)]
+#[case::after_a_create("Update", update_of_variable("kubectl-edit", "LEVEL"), Outcome::Asked)]
+#[case::of_another_variable("Apply", update_of_variable("kubectl-set", "OTHER"), verified("us"))]
+#[case::by_a_deploy("Update", update_of_variable("kubectl-replace", "LEVEL"), verified("us"))]
+fn an_updated_setting_chooses_nothing(#[case] operation: &str, #[case] update: Value, #[case] want: Outcome) {
+    let mut tree = environments();
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer(operation), update]);
+    assert_eq!(outcome(&tree), want);
+}
+
+#[test]
+fn a_server_side_apply_outdates_the_annotation() {
+    let mut tree = applied(environments(), &with_level("debug"));
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply")]);
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+/// Only `eu/web.yaml` has the live resources.
+fn with_sizes_of_eu() -> WorkTree {
+    let mut tree = environments();
+    commit(&mut tree, LONG_BEFORE, "eu/web.yaml", &larger(&with_level("debug")));
+    tree.live.workload["spec"] = json_documents(&larger(&with_level("info")))[0]["spec"].clone();
+    tree
+}
+
+#[test]
+fn a_deploy_with_the_sizes_of_another_file_raises_a_doubt() {
+    assert_eq!(outcome(&with_sizes_of_eu()), doubted("us"));
+
+    let mut tree = applied(with_sizes_of_eu(), &larger(&with_level("info")));
+    assert_eq!(outcome(&tree), doubted("us"));
+
+    tree.options.naming.file = Some("us/web.yaml".to_owned());
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[test]
+fn a_resize_after_the_deploy_raises_no_doubt() {
+    assert_eq!(outcome(&applied(with_sizes_of_eu(), &with_level("info"))), verified("us"));
+
+    let mut tree = with_sizes_of_eu();
+    let resize = update("kapr", "app", &json!({"f:resources": {"f:requests": {"f:cpu": {}}}}));
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply"), resize]);
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[test]
+fn a_file_that_recently_had_the_sizes_raises_no_doubt() {
+    let mut tree = with_sizes_of_eu();
+    commit(&mut tree, LONG_BEFORE, "us/web.yaml", &larger(&with_level("info")));
+    commit(&mut tree, BEFORE, "us/web.yaml", &with_level("info"));
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[test]
+fn a_setting_that_names_the_file_outweighs_the_sizes() {
+    let mut tree = with_sizes_of_eu();
+    commit(&mut tree, LONG_BEFORE, "us/web.yaml", &with_level("us"));
+    tree.live.workload["spec"] = json_documents(&larger(&with_level("us")))[0]["spec"].clone();
+    assert_eq!(outcome(&tree), verified("us"));
+}
