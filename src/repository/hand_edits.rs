@@ -16,7 +16,7 @@ pub(crate) enum LastDeploy<'a> {
     Managers(Managers<'a>),
 }
 
-/// The `fieldsV1` trees of a workload.
+/// The entries of a workload's `managedFields`.
 pub(crate) struct Managers<'a> {
     workload: &'a Value,
     deploying: Vec<&'a Value>,
@@ -27,27 +27,27 @@ impl<'a> LastDeploy<'a> {
     pub(crate) fn of(workload: &'a Value) -> Self {
         let entries = json::items(&workload["metadata"]["managedFields"]);
 
-        // Neither of these updates the annotation of an earlier client-side apply.
+        // Helm and a server-side apply may leave the annotation of an earlier client-side apply in place.
         let mut deploys = entries.iter().filter(|entry| writes_selector(entry));
         let is_outdated = deploys.any(|entry| entry["operation"] == "Apply" || entry["manager"] == "helm");
         if let Some(manifest) = last_applied(workload).filter(|_| !is_outdated) {
             return Self::Manifest(manifest);
         }
 
-        let mut managers = Managers { workload, deploying: Vec::new(), others: Vec::new() };
-        for entry in entries {
-            let is_deploy = writes_selector(entry) || entry["manager"] == REPLACE;
-            if is_deploy { &mut managers.deploying } else { &mut managers.others }.push(&entry["fieldsV1"]);
-        }
-        Self::Managers(managers)
+        let (deploying, others) =
+            entries.iter().partition(|entry| writes_selector(entry) || entry["manager"] == REPLACE);
+        Self::Managers(Managers { workload, deploying, others })
     }
 }
 
 impl Managers<'_> {
     /// Whether something other than a deploy has set the value at this path.
     pub(crate) fn is_edited(&self, path: &[Segment]) -> bool {
-        let is_owned_by = |trees: &[&Value]| trees.iter().any(|tree| owns(tree, self.workload, path));
-        !self.deploying.is_empty() && is_owned_by(&self.others) && !is_owned_by(&self.deploying)
+        !self.deploying.is_empty() && self.is_owned(path, &self.others) && !self.is_owned(path, &self.deploying)
+    }
+
+    fn is_owned(&self, path: &[Segment], entries: &[&Value]) -> bool {
+        entries.iter().any(|entry| owns(&entry["fieldsV1"], self.workload, path))
     }
 }
 

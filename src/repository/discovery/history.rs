@@ -55,7 +55,7 @@ impl<'a> DeployHistory<'a> {
         self.covering(self.oldest_deployable()).branch
     }
 
-    /// Whether it has all of those commits.
+    /// Whether [`Self::branch`] has every commit that may have been deployed.
     pub(crate) fn coverage(&self) -> Coverage {
         self.covering(self.oldest_deployable()).coverage
     }

@@ -87,14 +87,15 @@ impl Source {
     }
 
     /// For a guess among several sources. It holds only if kapr has read every commit that may have been deployed.
-    pub(super) fn guessed_among_several(self, subject: Subject<'_>) -> Self {
+    pub(super) fn check_history(self, subject: Subject<'_>) -> Self {
         match DeployHistory::of(subject).coverage() {
             Coverage::Complete => self,
             Coverage::Missing(missing) => self.doubted([Doubt::MissingHistory(missing)]),
             Coverage::Unchecked => {
                 let chosen = self.resolved.leaf.label();
-                let note =
-                    format!("{chosen} fits best as of the last fetch; the remote was not checked for newer commits");
+                let note = format!(
+                    "{chosen} fits best as of the last fetch; kapr could not ask the remote whether a newer commit was deployed"
+                );
                 Self { note: Some(note), ..self }
             }
         }

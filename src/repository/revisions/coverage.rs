@@ -6,7 +6,6 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::DeployedBranch;
-use super::download::FullHistory;
 use crate::repository::render::tool::Tools;
 
 /// The time in which the deployed commit was the tip of the default branch.
@@ -19,7 +18,7 @@ pub(crate) struct Period {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Coverage {
     Complete,
-    /// The clone has no commit from after the period, and the remote has not said whether there are newer ones.
+    /// The clone may be out of date, and the remote has not said whether it is.
     Unchecked,
     Missing(MissingHistory),
 }
@@ -32,7 +31,7 @@ pub(crate) enum MissingHistory {
     DefaultBranch,
 }
 
-/// A branch with as much of a period as could be had.
+/// The deployed branch, with any downloaded history, and whether that is enough.
 pub(crate) struct CoveringBranch {
     pub branch: Arc<DeployedBranch>,
     pub coverage: Coverage,
@@ -47,42 +46,54 @@ impl Coverage {
 impl DeployedBranch {
     /// Asks the remote only if the clone may lack a part of the period.
     pub(crate) fn covering(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
-        let as_cloned = |coverage| CoveringBranch { branch: Arc::clone(self), coverage };
         let local = self.local_coverage(period);
         if local == Coverage::Complete {
-            return as_cloned(local);
+            return self.with_coverage(local);
         }
 
         let history = &tools.downloads.history;
-        let Some(tip) = history.tip(tools, &self.root, &self.remote) else { return as_cloned(local) };
-        if local == Coverage::Unchecked && self.cloned_tip() == Some(tip) {
-            return as_cloned(Coverage::Complete);
+        let Some(remote_tip) = history.tip(tools, &self.root, &self.remote) else { return self.with_coverage(local) };
+        let is_behind = self.ends_before(period.until) && self.cloned_tip() != Some(remote_tip);
+        if local == Coverage::Unchecked && self.cloned_tip() == Some(remote_tip) {
+            return self.with_coverage(Coverage::Complete);
         }
 
-        let download = || self.with_full_history(history.download(tools, &self.root, &self.remote)?).map(Arc::new);
-        match self.downloaded.get_or_init(download) {
-            Some(branch) => CoveringBranch { branch: Arc::clone(branch), coverage: branch.coverage_of_start(period) },
-            None if local == Coverage::Unchecked => as_cloned(Coverage::Missing(MissingHistory::NewCommits)),
-            None => as_cloned(local),
+        let downloaded = self.downloaded.get_or_init(|| self.download(tools).map(Arc::new)).as_ref();
+        let has_remote_tip = downloaded.is_some_and(|branch| branch.tip.as_deref() == Some(remote_tip));
+        match downloaded {
+            _ if is_behind && !has_remote_tip => {
+                downloaded.unwrap_or(self).with_coverage(Coverage::Missing(MissingHistory::NewCommits))
+            }
+            Some(branch) => branch.with_coverage(branch.coverage_since(period.since)),
+            None => self.with_coverage(local),
         }
+    }
+
+    fn with_coverage(self: &Arc<Self>, coverage: Coverage) -> CoveringBranch {
+        CoveringBranch { branch: Arc::clone(self), coverage }
     }
 
     fn local_coverage(&self, period: Period) -> Coverage {
         if self.tip.is_none() {
             return Coverage::Complete;
         }
-
-        let Some(tip) = self.cloned_tip() else {
+        if self.cloned_tip().is_none() {
             return *self.coverage_without_default.get_or_init(|| self.coverage_without_default_branch());
-        };
-        match self.coverage_of_start(period) {
-            Coverage::Complete if self.commit_at(period.until).as_deref() == Some(tip) => Coverage::Unchecked,
+        }
+
+        match self.coverage_since(period.since) {
+            Coverage::Complete if self.ends_before(period.until) => Coverage::Unchecked,
             coverage => coverage,
         }
     }
 
-    fn coverage_of_start(&self, period: Period) -> Coverage {
-        let is_cut_off = self.is_shallow() && !self.reaches_back_to(period.since);
+    /// Whether the default branch had no commit from after that time at the last fetch.
+    fn ends_before(&self, at: Timestamp) -> bool {
+        self.cloned_tip().is_some_and(|tip| self.commit_at(at).as_deref() == Some(tip))
+    }
+
+    fn coverage_since(&self, at: Timestamp) -> Coverage {
+        let is_cut_off = self.is_shallow() && !self.reaches_back_to(at);
         if is_cut_off { Coverage::Missing(MissingHistory::OldCommits) } else { Coverage::Complete }
     }
 
@@ -102,8 +113,9 @@ impl DeployedBranch {
     }
 
     fn is_shallow(&self) -> bool {
-        let ask = || self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true");
-        *self.is_shallow.get_or_init(ask)
+        *self.is_shallow.get_or_init(|| {
+            self.git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|text| text.trim() == "true")
+        })
     }
 
     /// The tip of the default branch at the last fetch.
@@ -111,7 +123,8 @@ impl DeployedBranch {
         self.remote.default_branch.as_ref().map(|default| default.commit.as_str())
     }
 
-    fn with_full_history(&self, history: Arc<FullHistory>) -> Option<Self> {
+    fn download(&self, tools: &Tools) -> Option<Self> {
+        let history = tools.downloads.history.download(tools, &self.root, &self.remote)?;
         let checkout = self.git(&["rev-parse", "--verify", self.checkout.as_deref()?])?;
         let remote_tip = history.tip.clone();
         let branch = Self {
@@ -122,9 +135,9 @@ impl DeployedBranch {
         };
 
         // A force push may have dropped the commits that were deployed.
-        let is_kept = |own: &&str| branch.git(&["merge-base", "--is-ancestor", own, &remote_tip]).is_some();
-        let dropped = self.cloned_tip().filter(|own| !is_kept(own)).map(str::to_owned);
-        Some(branch.at_tip(dropped.unwrap_or(remote_tip)))
+        let dropped =
+            self.cloned_tip().filter(|own| branch.git(&["merge-base", "--is-ancestor", own, &remote_tip]).is_none());
+        Some(branch.at_tip(dropped.map_or(remote_tip, str::to_owned)))
     }
 }
 
@@ -135,10 +148,10 @@ impl fmt::Display for MissingHistory {
                 "this shallow clone does not show whether another source was deployed; run `git fetch --unshallow`"
             }
             Self::NewCommits => {
-                "this clone lacks new commits, which may show that another source was deployed; run `git fetch --all`"
+                "another source may have been deployed from a commit that this clone lacks; run `git fetch --all`"
             }
             Self::DefaultBranch => {
-                "this clone lacks the default branch, which may show that another source was deployed"
+                "another source may have been deployed from the default branch, which this clone lacks"
             }
         })
     }

@@ -85,6 +85,16 @@ fn a_new_commit_that_the_remote_does_not_send_raises_a_doubt() {
     assert_eq!(outcome(&tree), doubted("us"));
 }
 
+#[test]
+fn a_rewritten_remote_raises_a_doubt_in_a_clone_from_before_the_deploy() {
+    let tree = behind(changed_to("info"), 1);
+    git(&tree, BEFORE, &["checkout", "--quiet", "--orphan", "squashed"]);
+    git(&tree, BEFORE, &["commit", "--quiet", "--message", "Squash the history"]);
+    git(&tree, BEFORE, &["push", "--quiet", "--force", "origin", "squashed:refs/heads/main"]);
+
+    assert_eq!(outcome(&tree), doubted("us"));
+}
+
 /// The clone has the remote's branch `other`, and does not know which one is the default.
 #[rstest]
 #[case::a_single_branch("origin", "other", doubted("us"))]

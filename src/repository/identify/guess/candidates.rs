@@ -197,8 +197,10 @@ fn select_by_facts(
     let subject = sought.subject;
     prefer(&mut sources, |source| source.rendered.is_some());
     prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
-    // The candidates of a Helm release have been compared with its values before.
-    let is_guess = sources.len() > 1 && subject.live.release.is_none() && !naming.names_source();
+
+    // For a Helm release, `confirm.rs` and `helmfile.rs` weigh the rivals.
+    let is_unmanaged = subject.live.release.is_none() && subject.live.owners.is_empty();
+    let is_guess = sources.len() > 1 && is_unmanaged && !naming.names_source();
     let guessed_among = is_guess.then(|| sources.clone());
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
@@ -238,9 +240,9 @@ fn select_by_facts(
     }
 
     let mut selected = sources.swap_remove(0);
-    if let Some(all) = guessed_among.filter(|_| subject.live.owners.is_empty()) {
+    if let Some(all) = guessed_among {
         let doubt = sizes_of_other(subject, snapshot, &selected, &all);
-        selected = selected.doubted(doubt).guessed_among_several(subject);
+        selected = selected.doubted(doubt).check_history(subject);
     }
     let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);

@@ -119,7 +119,7 @@ fn weigh_similar_files(
     }
 
     let Some(Rival { rivalry, file }) = strongest_rival(subject, installed, files, &others) else {
-        return Ok(selected.guessed_among_several(subject));
+        return Ok(selected.check_history(subject));
     };
     let Some(doubt) = rivalry.doubt(file.to_owned()) else {
         let origins = vec![selected.pipeline.label(), file.to_owned()];

@@ -36,7 +36,7 @@ pub(crate) struct Past {
     pub(super) gaps_since_install: Vec<Gap>,
 }
 
-/// How a source compares with the replicas and resources of the installed release, which are its **sizes**.
+/// How a source compares with the replicas and resources of the installed release or workload, which are its **sizes**.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub(super) enum SizeFit {
     /// It has them, or recently had them. Every revision of the release contradicts it in these fields.

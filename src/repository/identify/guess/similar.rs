@@ -39,15 +39,18 @@ pub(super) fn alternatives<'a>(
     files
 }
 
-/// The strongest rival among those files.
+/// The strongest rival of the last of the `layers` among `files`.
 pub(super) fn strongest_rival<'a>(
     subject: Subject<'_>,
     installed: InstalledValues<'_>,
     layers: &[String],
     files: &[&'a str],
 ) -> Option<Rival<'a>> {
-    let (_, below) = layers.split_last().filter(|_| !files.is_empty())?;
+    if files.is_empty() {
+        return None;
+    }
 
+    let (_, below) = layers.split_last()?;
     let own = compare(subject, installed, layers);
     let rivals = files.iter().copied().filter_map(|file| {
         let other = compare(subject, installed, &[below, &[file.to_owned()]].concat());

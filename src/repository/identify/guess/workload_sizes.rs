@@ -1,4 +1,4 @@
-//! Whether a workload that is no Helm release was deployed with the replicas and resources of another source.
+//! Whether a workload that Helm has not installed was deployed with the replicas and resources of another source.
 //!
 //! A deploy of uncommitted or older files can give it one setting of another environment, which then fits best.
 
@@ -24,7 +24,7 @@ pub(super) fn sizes_of_other(
     candidates: &[Source],
 ) -> Option<Doubt> {
     let live = &subject.live.workload;
-    let deployed = with_deployed_sizes(live)?;
+    let deployed = deployed_manifest(live)?;
     let rendered = chosen.rendered.as_ref().filter(|rendered| !has_sizes(rendered, &deployed))?;
     let own = Mismatch { past: past_of(chosen, SizeFit::Never), ..Mismatch::of_workload(rendered, live) };
 
@@ -34,7 +34,7 @@ pub(super) fn sizes_of_other(
 }
 
 /// `None` if the workload has been scaled or resized, and does not tell what it had before.
-fn with_deployed_sizes(live: &Value) -> Option<Value> {
+fn deployed_manifest(live: &Value) -> Option<Value> {
     match LastDeploy::of(live) {
         LastDeploy::Manifest(manifest) => Some(manifest),
         LastDeploy::Managers(managers) => {
