@@ -13,6 +13,9 @@ pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"]
 /// Besides the default branch, those from which teams start their work.
 const USUAL_START_BRANCHES: [&str; 6] = ["main", "master", "trunk", "develop", "dev", "staging"];
 
+/// The usual name of the remote from which `origin` was forked.
+const UPSTREAM: &str = "upstream";
+
 /// A remote-tracking branch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteBranch {
@@ -21,7 +24,7 @@ pub(crate) struct RemoteBranch {
     pub commit: String,
 }
 
-/// The remote that [`Git::main_remote`] names, as the clone knows it.
+/// The remote whose default branch is deployed, as the clone knows it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MainRemote {
     pub name: String,
@@ -183,6 +186,20 @@ impl Git {
             }
         }
         Ok(remotes[0].to_owned())
+    }
+
+    /// The main remote, or `upstream` if the main one is a fork of it without commits of its own.
+    pub(super) async fn known_remote(&self) -> MainRemote {
+        let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
+        let default_branch = self.remote_default(&name).await.ok().flatten();
+
+        if let Some(own) = &default_branch
+            && let Ok(Some(upstream)) = self.remote_default(UPSTREAM).await
+            && self.merge_base(&own.commit, &upstream.commit).await.is_ok_and(|base| base.as_ref() == Some(&own.commit))
+        {
+            return MainRemote { name: UPSTREAM.to_owned(), default_branch: Some(upstream) };
+        }
+        MainRemote { name, default_branch }
     }
 
     pub(crate) async fn remote_branch(&self, remote: &str, branch: &str) -> Result<Option<RemoteBranch>, GitError> {

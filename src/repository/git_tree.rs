@@ -177,12 +177,6 @@ impl Git {
         Ok(tree)
     }
 
-    pub(super) async fn known_remote(&self) -> MainRemote {
-        let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
-        let default_branch = self.remote_default(&name).await.ok().flatten();
-        MainRemote { name, default_branch }
-    }
-
     async fn list_tree(&self, id: &str) -> Result<String, GitError> {
         self.query("ls-tree", &["-r", "-z", "--full-tree", id]).await
     }

@@ -3,6 +3,7 @@
 //! git keeps its objects and the list of shallow commits in its common directory. With a scratch directory in that
 //! place, a fetch writes nothing to the clone, and the scratch configuration includes the clone's remotes and logins.
 
+use std::io::IsTerminal;
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, OnceLock};
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::repository::deploy::HEAD;
 use crate::repository::git::git_in;
 use crate::repository::git_commits::MainRemote;
 use crate::repository::git_remote::{ONLY_OBJECTS, WITHOUT_PROMPTS, listed_commit};
@@ -75,19 +77,22 @@ impl FullHistory {
 
 fn list_tip(tools: &Tools, root: &Path, remote: &MainRemote) -> Option<String> {
     let default_branch = remote.default_branch.as_ref();
-    let name = default_branch.map_or_else(|| "HEAD".to_owned(), |default| format!("refs/heads/{}", default.branch));
+    let name = default_branch.map_or_else(|| HEAD.to_owned(), |default| format!("refs/heads/{}", default.branch));
 
     let directory = private_directory().ok()?;
     let tools = Tools { timeout: LIST_PATIENCE, ..tools.clone() };
-    let listed = request(&tools, git_in(root), directory.path(), &["ls-remote", "--", &remote.name, &name])?;
-    listed_commit(&listed, &name).map(str::to_owned)
+    let listed = request(&tools, git_in(root), directory.path(), &["ls-remote", "--", &remote.name, &name, HEAD])?;
+
+    // The remote may have renamed its default branch since the clone.
+    listed_commit(&listed, &name).or_else(|| listed_commit(&listed, HEAD)).map(str::to_owned)
 }
 
 fn request(tools: &Tools, mut command: Command, scratch: &Path, arguments: &[&str]) -> Option<String> {
     command.args(["-c", "core.hooksPath=/dev/null"]);
 
-    // Some CI systems give git their login through this variable.
-    command.envs(WITHOUT_PROMPTS.into_iter().filter(|(variable, _)| *variable != "GIT_ASKPASS"));
+    // Some CI systems give git their login through this variable. In the terminal of an editor, it would open a prompt.
+    let is_attended = std::io::stdin().is_terminal();
+    command.envs(WITHOUT_PROMPTS.into_iter().filter(|(variable, _)| is_attended || *variable != "GIT_ASKPASS"));
 
     // git's HTTP helper outlives a killed git, so it must give up by itself.
     command.env("GIT_HTTP_LOW_SPEED_LIMIT", "1").env("GIT_HTTP_LOW_SPEED_TIME", tools.timeout.as_secs().to_string());
