@@ -74,6 +74,14 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
+    /// `other` fits the workload as it was deployed, or may do so.
+    ChangedByHand {
+        other: String,
+    },
+    /// The checkout lacks `other`, which fits the workload better.
+    OnlyOnDefaultBranch {
+        other: String,
+    },
     /// Another source may have the live values in a commit that the clone lacks.
     MissingHistory(MissingHistory),
     PodLabelsDiffer {
@@ -136,6 +144,8 @@ impl Doubt {
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
             | Self::RevisionOfOtherSource { .. }
+            | Self::ChangedByHand { .. }
+            | Self::OnlyOnDefaultBranch { .. }
             | Self::MissingHistory(_)
             | Self::PodLabelsDiffer { .. }
             | Self::DeclarationDiffers { .. }
@@ -168,7 +178,14 @@ impl Doubt {
 
     /// Whether another file or helmfile environment may be the source, so that a declaration ends the doubt.
     pub(crate) const fn is_about_rival(&self) -> bool {
-        matches!(self, Self::SizesOfOtherSource { .. } | Self::RevisionOfOtherSource { .. } | Self::MissingHistory(_))
+        matches!(
+            self,
+            Self::SizesOfOtherSource { .. }
+                | Self::RevisionOfOtherSource { .. }
+                | Self::ChangedByHand { .. }
+                | Self::OnlyOnDefaultBranch { .. }
+                | Self::MissingHistory(_)
+        )
     }
 
     pub(crate) const fn is_about_rendering(&self) -> bool {
@@ -220,6 +237,12 @@ impl fmt::Display for Doubt {
             }
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
+            }
+            Self::ChangedByHand { other } => {
+                write!(f, "only a change since the last deploy rules out {other}, so it may be this cluster's source")
+            }
+            Self::OnlyOnDefaultBranch { other } => {
+                write!(f, "{other} fits better, but only the default branch has it; update this checkout")
             }
             Self::MissingHistory(missing) => missing.fmt(f),
             Self::PodLabelsDiffer { origin } => {
@@ -349,6 +372,8 @@ mod tests {
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
+    #[case(Doubt::ChangedByHand { other: x() }, NEVER)]
+    #[case(Doubt::OnlyOnDefaultBranch { other: x() }, NEVER)]
     #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
     #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]

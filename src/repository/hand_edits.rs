@@ -2,11 +2,16 @@
 
 use serde_json::{Map, Value};
 
-use super::json;
+use super::json::{self, JsonPath};
 use crate::manifest::path::Segment;
 
-/// It deploys a whole manifest, but owns only the fields that it changes.
-const REPLACE: &str = "kubectl-replace";
+const CLIENT_SIDE_APPLY: &str = "kubectl-client-side-apply";
+
+/// `kubectl rollout undo` names no field manager, so it gets the name of the program.
+const UNDO: &str = "kubectl";
+
+/// These deploy a whole manifest, but own only the fields that they change.
+const DEPLOYING_MANAGERS: [&str; 4] = [CLIENT_SIDE_APPLY, "kubectl-create", "kubectl-replace", "helm"];
 
 /// What the workload tells about its last deploy.
 pub(crate) enum LastDeploy<'a> {
@@ -25,24 +30,34 @@ pub(crate) struct Managers<'a> {
 
 impl<'a> LastDeploy<'a> {
     pub(crate) fn of(workload: &'a Value) -> Self {
-        let entries = json::items(&workload["metadata"]["managedFields"]);
-
-        // Helm and a server-side apply may leave the annotation of an earlier client-side apply in place.
-        let mut deploys = entries.iter().filter(|entry| writes_selector(entry));
-        let is_outdated = deploys.any(|entry| entry["operation"] == "Apply" || entry["manager"] == "helm");
-        if let Some(manifest) = last_applied(workload).filter(|_| !is_outdated) {
+        // Any other deploy may leave the annotation of an earlier client-side apply in place.
+        let is_current = last_deploy_entry(workload).is_none_or(|entry| entry["manager"] == CLIENT_SIDE_APPLY);
+        if let Some(manifest) = last_applied(workload).filter(|_| is_current) {
             return Self::Manifest(manifest);
         }
 
-        let (deploying, others) =
-            entries.iter().partition(|entry| writes_selector(entry) || entry["manager"] == REPLACE);
-        Self::Managers(Managers { workload, deploying, others })
+        Self::Managers(Managers::of(workload))
     }
 }
 
-impl Managers<'_> {
-    /// Whether something other than a deploy has set the value at this path.
-    pub(crate) fn is_edited(&self, path: &[Segment]) -> bool {
+impl<'a> Managers<'a> {
+    pub(crate) fn of(workload: &'a Value) -> Self {
+        let (deploying, others) = entries(workload).partition(|entry| is_deploy(entry));
+        Self { workload, deploying, others }
+    }
+
+    /// Ignores `kubectl rollout undo`, which only restores what an earlier revision had.
+    pub(crate) fn without_undo(mut self) -> Self {
+        self.others.retain(|entry| entry["manager"] != UNDO);
+        self
+    }
+
+    /// The paths of the values that something other than a deploy has set.
+    pub(crate) fn edited_paths(&self) -> impl Iterator<Item = JsonPath> {
+        json::leaves(self.workload).into_keys().filter(|path| self.is_edited(path))
+    }
+
+    fn is_edited(&self, path: &[Segment]) -> bool {
         !self.deploying.is_empty() && self.is_owned(path, &self.others) && !self.is_owned(path, &self.deploying)
     }
 
@@ -57,12 +72,25 @@ pub(crate) fn last_applied(workload: &Value) -> Option<Value> {
     serde_json::from_str(annotation.as_str()?).ok()
 }
 
-/// Whether an entry of `managedFields` is that of a deploy. A patch by hand does not write the selector.
+/// The entry of `managedFields` for the last deploy.
+pub(crate) fn last_deploy_entry(workload: &Value) -> Option<&Value> {
+    entries(workload).filter(|entry| is_deploy(entry)).max_by_key(|entry| entry["time"].as_str())
+}
+
+fn entries(workload: &Value) -> impl Iterator<Item = &Value> {
+    json::items(&workload["metadata"]["managedFields"]).iter().filter(|entry| entry["subresource"] != "status")
+}
+
+fn is_deploy(entry: &Value) -> bool {
+    let applies_cron_job = entry["operation"] == "Apply" && !entry["fieldsV1"]["f:spec"]["f:schedule"].is_null();
+    writes_selector(entry) || applies_cron_job || DEPLOYING_MANAGERS.contains(&json::string(&entry["manager"]))
+}
+
+/// A patch by hand does not write the selector.
 pub(crate) fn writes_selector(entry: &Value) -> bool {
     !entry["fieldsV1"]["f:spec"]["f:selector"].is_null()
 }
 
-/// A node without children stands for its whole value, such as the list `args`.
 fn owns(tree: &Value, object: &Value, path: &[Segment]) -> bool {
     let Some((first, rest)) = path.split_first() else { return true };
     let value = json::get(object, std::slice::from_ref(first));
@@ -71,7 +99,15 @@ fn owns(tree: &Value, object: &Value, path: &[Segment]) -> bool {
         Segment::Key(key) => tree.get(format!("f:{key}")),
         _ => tree.as_object().into_iter().flatten().find(|(name, _)| names_item(name, value)).map(|(_, node)| node),
     };
-    node.is_some_and(|node| node.as_object().is_some_and(Map::is_empty) || owns(node, value, rest))
+    let Some(node) = node else { return false };
+
+    let has_no_children = node.as_object().is_some_and(Map::is_empty);
+    (has_no_children && is_atomic(first, value)) || owns(node, value, rest)
+}
+
+/// Whether a value has one owner as a whole, like `args`. The owner of any other map need not own what is in it.
+fn is_atomic(segment: &Segment, value: &Value) -> bool {
+    value.is_array() || matches!(segment, Segment::Key(key) if key == "nodeSelector" || key.ends_with("Ref"))
 }
 
 /// Whether a name such as `k:{"name":"app"}` is that of this list item.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::discovery::owner::application_sources;
 use super::files::join;
-use super::hand_edits::writes_selector;
+use super::hand_edits::{last_deploy_entry, writes_selector};
 use super::json::{self, string};
 use super::operated::Operated;
 use crate::core::model::workload::managed_by::Deployer;
@@ -183,6 +183,13 @@ impl LiveSource {
         let deploys = writes.filter(|entry| writes_selector(entry));
         let times = deploys.map(|entry| &entry["time"]).chain([&metadata["creationTimestamp"]]);
         times.filter_map(|time| string(time).parse().ok()).max().unwrap_or(Timestamp::MIN)
+    }
+
+    /// Like [`Self::deployed_at`], but also counts a deploy that has not written the selector. It may have been partial.
+    pub(crate) fn last_deployed_at(&self) -> Timestamp {
+        let entry = last_deploy_entry(&self.workload).filter(|_| self.release.is_none());
+        let written_at = entry.and_then(|entry| string(&entry["time"]).parse().ok());
+        written_at.unwrap_or(Timestamp::MIN).max(self.deployed_at())
     }
 
     /// The time of the first deploy that may have given the workload its present values. A release can reuse old ones.

@@ -1,5 +1,6 @@
 //! The revisions of the deployed branch from which a workload may have been deployed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
@@ -87,6 +88,19 @@ impl<'a> DeployHistory<'a> {
         }
     }
 
+    /// The versions of the files from which even an outdated checkout may have deployed the workload.
+    pub(crate) fn recent_versions(&self, files: &[String]) -> BTreeSet<Edits> {
+        let times = [self.deployed_at, self.before_deploy(OTHER_DEPLOY_DELAY)];
+        times.into_iter().flat_map(|at| self.versions_for(files, at).deployable).collect()
+    }
+
+    /// The YAML files that the branch had at the last deploy, and that the checkout lacks.
+    pub(crate) fn files_missing_from_checkout(&self) -> Vec<String> {
+        let branch = self.branch();
+        let missing = branch.contents.keys().filter(|file| !self.files.has(file));
+        missing.filter(|file| !branch.is_added_after(file, self.live.last_deployed_at())).cloned().collect()
+    }
+
     /// The values that a file has had since another release was deployed, or else recently.
     pub(crate) fn values_since(&self, file: &str, since: Option<Timestamp>) -> Vec<Value> {
         let since = since.unwrap_or_else(|| self.before_deploy(OTHER_DEPLOY_DELAY));
@@ -104,7 +118,7 @@ impl<'a> DeployHistory<'a> {
         if !self.live.owners.is_empty() {
             return CoveringBranch { branch: Arc::clone(&self.cloned), coverage: Coverage::Complete };
         }
-        self.cloned.covering(Period { since, until: self.live.deployed_at() }, self.tools)
+        self.cloned.covering(Period { since, until: self.live.last_deployed_at() }, self.tools)
     }
 
     fn oldest_deployable(&self) -> Timestamp {

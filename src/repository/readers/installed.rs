@@ -11,7 +11,7 @@
 //! | all values of the file and more, but the file is named after our release, which has another chart | not verified |
 //! | all values of the file, but another chart that the repository lacks, in another namespace | not verified |
 //! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
-//! | some keys of the file, whose recent revisions a shallow clone hides | not verified |
+//! | some keys of the file, whose recent revisions the clone lacks | not verified |
 //!
 //! A release that lacks a key of each revision was not installed with it, because Helm keeps every key that it is given.
 

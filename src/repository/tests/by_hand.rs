@@ -33,12 +33,16 @@ fn update_of_variable(manager: &str, name: &str) -> Value {
     update(manager, "log", &json!({"f:env": {format!("k:{}", json!({"name": name})): {"f:value": {}}}}))
 }
 
+fn resize(manager: &str) -> Value {
+    update(manager, "app", &json!({"f:resources": {"f:requests": {"f:cpu": {}}}}))
+}
+
 fn larger(manifest: &str) -> String {
     manifest.replace("100m", "900m")
 }
 
 #[rstest]
-#[case::from_the_other_file("debug", Outcome::Asked)]
+#[case::from_the_other_file("debug", doubted("us"))]
 #[case::from_the_same_file("info", verified("us"))]
 #[case::from_neither("error", verified("us"))]
 fn a_setting_counts_as_it_was_applied_too(#[case] level: &str, #[case] want: Outcome) {
@@ -55,14 +59,15 @@ fn a_setting_that_only_one_side_has_chooses_nothing(#[case] eu: &str, #[case] us
     tree.live.workload["spec"] = json_documents(us)[0]["spec"].clone();
     assert_eq!(outcome(&tree), verified("us"));
 
-    assert_eq!(outcome(&applied(tree, eu)), Outcome::Asked);
+    assert_eq!(outcome(&applied(tree, eu)), doubted("us"));
 }
 
 #[rstest]
-#[case::after_a_server_side_apply("Apply", update_of_variable("kubectl-set", "LEVEL"), Outcome::Asked)]
-#[case::after_a_create("Update", update_of_variable("kubectl-edit", "LEVEL"), Outcome::Asked)]
+#[case::after_a_server_side_apply("Apply", update_of_variable("kubectl-set", "LEVEL"), doubted("us"))]
+#[case::after_a_create("Update", update_of_variable("kubectl-edit", "LEVEL"), doubted("us"))]
 #[case::of_another_variable("Apply", update_of_variable("kubectl-set", "OTHER"), verified("us"))]
-#[case::by_a_deploy("Update", update_of_variable("kubectl-replace", "LEVEL"), verified("us"))]
+#[case::by_a_replace("Update", update_of_variable("kubectl-replace", "LEVEL"), verified("us"))]
+#[case::by_an_apply("Apply", update_of_variable("kubectl-client-side-apply", "LEVEL"), verified("us"))]
 fn an_updated_setting_chooses_nothing(#[case] operation: &str, #[case] update: Value, #[case] want: Outcome) {
     let mut tree = environments();
     tree.live.workload["metadata"]["managedFields"] = json!([deployer(operation), update]);
@@ -74,6 +79,40 @@ fn a_server_side_apply_outdates_the_annotation() {
     let mut tree = applied(environments(), &with_level("debug"));
     tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply")]);
     assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[rstest]
+#[case::a_list("args", json!(["--debug"]))]
+#[case::a_reference("configMapRef", json!({"name": "debug"}))]
+fn an_atomic_value_is_updated_as_a_whole(#[case] key: &str, #[case] value: Value) {
+    let mut workload = json_documents(WEB).remove(0);
+    workload["spec"]["template"]["spec"]["containers"][0][key] = value;
+    let update = update("kubectl-edit", "log", &json!({format!("f:{key}"): {}}));
+    workload["metadata"]["managedFields"] = json!([deployer("Apply"), update]);
+
+    assert_eq!(hand_edits::Managers::of(&workload).edited_paths().count(), 1);
+}
+
+#[test]
+fn a_cron_job_is_deployed_with_its_schedule() {
+    let mut tree = environments();
+    let deployer = json!({"manager": "kubectl", "operation": "Apply", "fieldsV1": {"f:spec": {"f:schedule": {}}}});
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer, update_of_variable("kubectl-set", "LEVEL")]);
+    assert_eq!(outcome(&tree), doubted("us"));
+}
+
+/// `eu/web.yaml` was applied, and then the workload has got the setting and the resources of `us/web.yaml`.
+#[rstest]
+#[case::by_an_undo("kubectl", verified("us"))]
+#[case::by_hand("kubectl-set", doubted("us"))]
+fn only_restored_resources_outweigh_the_last_deploy(#[case] manager: &str, #[case] want: Outcome) {
+    let mut tree = environments();
+    commit(&mut tree, LONG_BEFORE, "eu/web.yaml", &larger(&with_level("debug")));
+
+    // The apply still owns the map, but no longer the value in it.
+    let deployer = update("kubectl-client-side-apply", "app", &json!({"f:resources": {"f:requests": {}}}));
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer, resize(manager)]);
+    assert_eq!(outcome(&applied(tree, &larger(&with_level("debug")))), want);
 }
 
 /// Only `eu/web.yaml` has the live resources.
@@ -100,17 +139,19 @@ fn a_resize_after_the_deploy_raises_no_doubt() {
     assert_eq!(outcome(&applied(with_sizes_of_eu(), &with_level("info"))), verified("us"));
 
     let mut tree = with_sizes_of_eu();
-    let resize = update("kapr", "app", &json!({"f:resources": {"f:requests": {"f:cpu": {}}}}));
-    tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply"), resize]);
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply"), resize("kubectl-kapr")]);
     assert_eq!(outcome(&tree), verified("us"));
 }
 
-#[test]
-fn a_file_that_recently_had_the_sizes_raises_no_doubt() {
+#[rstest]
+#[case::just_before_the_deploy(BEFORE, verified("us"))]
+#[case::a_week_before("2026-02-22T12:00:00Z", verified("us"))]
+#[case::long_before(LONG_BEFORE, doubted("us"))]
+fn a_file_may_have_had_the_sizes(#[case] until: &str, #[case] want: Outcome) {
     let mut tree = with_sizes_of_eu();
     commit(&mut tree, LONG_BEFORE, "us/web.yaml", &larger(&with_level("info")));
-    commit(&mut tree, BEFORE, "us/web.yaml", &with_level("info"));
-    assert_eq!(outcome(&tree), verified("us"));
+    commit(&mut tree, until, "us/web.yaml", &with_level("info"));
+    assert_eq!(outcome(&tree), want);
 }
 
 #[test]

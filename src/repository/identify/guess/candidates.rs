@@ -12,7 +12,7 @@ use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
-use super::workload_sizes::sizes_of_other;
+use super::workload_rivals::doubt_about_rivals;
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
@@ -200,8 +200,7 @@ fn select_by_facts(
 
     // For a Helm release, `confirm.rs` and `helmfile.rs` weigh the rivals.
     let is_unmanaged = subject.live.release.is_none() && subject.live.owners.is_empty();
-    let is_guess = sources.len() > 1 && is_unmanaged && !naming.names_source();
-    let guessed_among = is_guess.then(|| sources.clone());
+    let guessed_among = (is_unmanaged && !naming.names_source()).then(|| sources.clone());
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {
@@ -241,8 +240,7 @@ fn select_by_facts(
 
     let mut selected = sources.swap_remove(0);
     if let Some(all) = guessed_among {
-        let doubt = sizes_of_other(subject, snapshot, &selected, &all);
-        selected = selected.doubted(doubt).check_history(subject);
+        selected = check_guess(subject, snapshot, selected, &all);
     }
     let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);
@@ -250,6 +248,12 @@ fn select_by_facts(
     let reason =
         format!("{} may be its source too, but cannot be rendered: {}", failure.pipeline.label(), failure.reason);
     Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
+}
+
+fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, all: &[Source]) -> Source {
+    let doubt = doubt_about_rivals(subject, snapshot, &selected, all);
+    let selected = selected.doubted(doubt);
+    if all.len() > 1 { selected.check_history(subject) } else { selected }
 }
 
 /// A file that selects `source` among `all` when it is named with a flag.

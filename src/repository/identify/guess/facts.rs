@@ -57,9 +57,9 @@ impl Mismatch {
     }
 
     /// Leaves out a field that was changed by hand, unless the source is known to differ from its deployed value too.
-    pub(crate) fn of_workload(rendered: &Value, workload: &Value) -> Self {
-        let mut mismatch = Self::with_defaults(rendered, workload);
-        for field in mismatch.explained_by_hand_edits(workload) {
+    pub(crate) fn without_hand_edits(&self, workload: &Value) -> Self {
+        let mut mismatch = self.clone();
+        for field in self.explained_by_hand_edits(workload) {
             mismatch.live.remove(&field);
             mismatch.source.remove(&field);
         }
@@ -69,20 +69,19 @@ impl Mismatch {
     fn explained_by_hand_edits(&self, workload: &Value) -> Vec<String> {
         match LastDeploy::of(workload) {
             LastDeploy::Manifest(manifest) => {
-                let edits = Self::with_defaults(&manifest, workload);
+                let edits = Self::of_workload(&manifest, workload);
                 let explained =
                     edits.fields().into_iter().filter(|field| edits.source.get(*field) == self.source.get(*field));
                 explained.cloned().collect()
             }
             LastDeploy::Managers(managers) => {
-                let edited = leaves(workload).into_keys().filter(|path| managers.is_edited(path));
-                edited.filter_map(|path| field_name(workload, &path)).collect()
+                managers.edited_paths().filter_map(|path| field_name(workload, &path)).collect()
             }
         }
     }
 
     /// Allows for the defaults that the API server adds, and for the zero values that it drops.
-    fn with_defaults(rendered: &Value, workload: &Value) -> Self {
+    pub(crate) fn of_workload(rendered: &Value, workload: &Value) -> Self {
         let Self { mut live, mut source, past } = Self::between(rendered, workload);
         live.retain(|field, _| source.contains_key(field) || NEVER_DEFAULTED.iter().any(|part| field.contains(part)));
         // The tools that deploy it add these.

@@ -16,4 +16,4 @@ mod rival;
 pub(super) mod search;
 mod similar;
 pub(super) mod unowned;
-mod workload_sizes;
+mod workload_rivals;

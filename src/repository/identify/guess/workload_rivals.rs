@@ -1,0 +1,190 @@
+//! Whether another source may have deployed a workload that Helm has not installed, although today's facts favor the
+//! chosen one. `rival.rs` answers that for a Helm release.
+//!
+//! | the other source | why it may be the real one |
+//! |---|---|
+//! | differs from the workload only in what was changed by hand | `kubectl set env` or `kubectl rollout undo` |
+//! | has the deployed replicas and resources, which the chosen one has not had | a deploy of uncommitted files |
+//! | fits better, but only the default branch has it | the checkout is older than the environment |
+//!
+//! Each raises only a doubt, and none counts if the sizes favor the chosen source.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::deployed::{files_of, lasting_mismatch, rendered_by, workload_mismatch};
+use super::facts::{Mismatch, is_resource, is_size};
+use super::past::{Past, SizeFit};
+use super::rival::Rivalry;
+use crate::repository::discovery::history::DeployHistory;
+use crate::repository::discovery::pipeline::Pipeline;
+use crate::repository::discovery::subject::Subject;
+use crate::repository::doubt::Doubt;
+use crate::repository::files::{Edits, Snapshot, is_kustomization};
+use crate::repository::hand_edits::{LastDeploy, Managers};
+use crate::repository::identify::Source;
+use crate::repository::json;
+use crate::repository::render::build::Build;
+
+/// The most files of the default branch that are rendered.
+const MAX_NEW_FILES: usize = 8;
+
+/// A source, compared with the live workload.
+struct Fit {
+    name: String,
+    rendered: Value,
+    mismatch: Mismatch,
+}
+
+struct Choice<'a> {
+    subject: Subject<'a>,
+    snapshot: Snapshot<'a>,
+    source: &'a Source,
+    chosen: Fit,
+    /// The workload with the sizes of its last deploy. `None` if it has been resized, and does not tell what it had.
+    deployed: Option<Value>,
+    /// The live resources were set by hand, so they identify no source.
+    has_edited_resources: bool,
+}
+
+/// `candidates` are all sources in the checkout that render the workload.
+pub(super) fn doubt_about_rivals(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    source: &Source,
+    candidates: &[Source],
+) -> Option<Doubt> {
+    let chosen = Fit::of(subject, snapshot, source)?;
+    if candidates.len() == 1 && chosen.mismatch.fields().is_empty() {
+        return None;
+    }
+
+    let live = &subject.live.workload;
+    let has_edited_resources = Managers::of(live).without_undo().edited_paths().any(|path| is_resource(&path));
+    let choice = Choice { subject, snapshot, source, chosen, deployed: deployed_manifest(live), has_edited_resources };
+
+    let others = candidates.iter().filter(|other| other.pipeline != source.pipeline);
+    let mut others = others.filter_map(|other| Fit::of(subject, snapshot, other)).collect::<Vec<_>>();
+    others.retain(|other| !choice.do_sizes_favor(&choice.chosen, other));
+
+    choice.by_hand_edits(&others).or_else(|| choice.by_sizes(&others)).or_else(|| choice.by_new_files())
+}
+
+impl Fit {
+    fn of(subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Source) -> Option<Self> {
+        let rendered = source.rendered.clone()?;
+        let files = files_of(subject, &source.resolved);
+        let mismatch =
+            lasting_mismatch(subject, snapshot, &files, |then| workload_mismatch(subject, then, &source.pipeline))?;
+        Some(Self { name: source.pipeline.label(), rendered, mismatch })
+    }
+
+    fn with_sizes(&self, sizes: SizeFit) -> Mismatch {
+        Mismatch { past: Past { name: self.name.clone(), sizes, ..Past::default() }, ..self.mismatch.clone() }
+    }
+}
+
+impl Choice<'_> {
+    fn by_hand_edits(&self, others: &[Fit]) -> Option<Doubt> {
+        let live = &self.subject.live.workload;
+        let own = self.chosen.mismatch.without_hand_edits(live);
+
+        let mut ruled_out = others.iter().filter(|other| self.chosen.mismatch.rules_out(&other.mismatch));
+        let rival = ruled_out.find(|other| !own.rules_out(&other.mismatch.without_hand_edits(live)))?;
+        Some(Doubt::ChangedByHand { other: rival.name.clone() })
+    }
+
+    fn by_sizes(&self, others: &[Fit]) -> Option<Doubt> {
+        let deployed = self.deployed.as_ref().filter(|deployed| !has_sizes(&self.chosen.rendered, deployed))?;
+        let own = self.chosen.with_sizes(SizeFit::Never);
+
+        let rival = others.iter().filter(|other| has_sizes(&other.rendered, deployed)).find(|other| {
+            let sizes = SizeFit::Installed { contradicted: other.mismatch.contradicted().cloned().collect() };
+            Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some()
+        })?;
+        (!self.has_chosen_had_sizes(deployed)).then(|| Doubt::SizesOfOtherSource { other: rival.name.clone() })
+    }
+
+    /// The checkout counts too, because a branch may have been deployed before its merge.
+    fn has_chosen_had_sizes(&self, deployed: &Value) -> bool {
+        let files = files_of(self.subject, &self.source.resolved);
+        let mut versions = DeployHistory::of(self.subject).recent_versions(&files);
+        versions.insert(Edits::new());
+
+        versions.iter().any(|edits| {
+            let rendered = rendered_by(self.subject, Snapshot { edits, ..self.snapshot }, &self.source.pipeline);
+            rendered.is_some_and(|rendered| has_sizes(&rendered, deployed))
+        })
+    }
+
+    fn by_new_files(&self) -> Option<Doubt> {
+        let history = DeployHistory::of(self.subject);
+        let branch = history.branch();
+        let tip = Snapshot { edits: &branch.contents, ..self.snapshot };
+
+        let mut files = history.files_missing_from_checkout();
+        files.retain(|file| is_kustomization(file) || branch.contents[file].contains(&self.subject.workload.name));
+        files.sort_by_cached_key(|file| Reverse(shared_names(file, &self.chosen.name)));
+
+        // A patch is no source by itself.
+        let is_overlay = is_kustomization(&self.chosen.name);
+        files.retain(|file| is_kustomization(file) == is_overlay);
+
+        let mut others = files.into_iter().take(MAX_NEW_FILES).filter_map(|file| self.fit_of_file(tip, file));
+        others.find(|other| self.fits_better(other)).map(|other| Doubt::OnlyOnDefaultBranch { other: other.name })
+    }
+
+    fn fit_of_file(&self, snapshot: Snapshot<'_>, file: String) -> Option<Fit> {
+        let rendered = rendered_by(self.subject, snapshot, &Pipeline::of(Build::of_file(&file)))?;
+        let mismatch = Mismatch::of_workload(&rendered, &self.subject.live.workload);
+        Some(Fit { name: file, rendered, mismatch })
+    }
+
+    /// An equal fit does not count, because it is usually the chosen source under a new name.
+    fn fits_better(&self, other: &Fit) -> bool {
+        let own = &self.chosen.mismatch;
+        other.mismatch.rules_out(own) || (!own.rules_out(&other.mismatch) && self.do_sizes_favor(other, &self.chosen))
+    }
+
+    /// The live replicas do not count, because they are scaled too often.
+    fn do_sizes_favor(&self, one: &Fit, other: &Fit) -> bool {
+        let live = &self.subject.live.workload;
+        let by_resources = has_resources(&one.rendered, live) && !has_resources(&other.rendered, live);
+        let by_deployed_sizes = self
+            .deployed
+            .as_ref()
+            .is_some_and(|deployed| has_sizes(&one.rendered, deployed) && !has_sizes(&other.rendered, deployed));
+
+        (by_resources && !self.has_edited_resources) || by_deployed_sizes
+    }
+}
+
+fn deployed_manifest(live: &Value) -> Option<Value> {
+    match LastDeploy::of(live) {
+        LastDeploy::Manifest(manifest) => Some(manifest),
+        LastDeploy::Managers(managers) => {
+            let is_resized = managers.edited_paths().any(|path| is_size(&path));
+            (!is_resized).then(|| live.clone())
+        }
+    }
+}
+
+fn shared_names(path: &str, other: &str) -> usize {
+    let names = other.split('/').collect::<BTreeSet<_>>();
+    path.split('/').filter(|name| names.contains(name)).count()
+}
+
+/// A manifest without replicas leaves them to an autoscaler.
+fn has_sizes(rendered: &Value, workload: &Value) -> bool {
+    let replicas = rendered["spec"]["replicas"].as_u64();
+    has_resources(rendered, workload) && replicas.is_none_or(|replicas| replicas == json::replicas(workload))
+}
+
+fn has_resources(rendered: &Value, workload: &Value) -> bool {
+    json::containers(rendered).all(|(_, container)| {
+        let resources = json::container_resources(workload, json::string(&container["name"]));
+        resources.is_none_or(|resources| resources == json::resources(&container["resources"]))
+    })
+}
