@@ -95,6 +95,51 @@ fn a_rewritten_remote_raises_a_doubt_in_a_clone_from_before_the_deploy() {
     assert_eq!(outcome(&tree), doubted("us"));
 }
 
+#[test]
+fn a_renamed_default_branch_is_found() {
+    let tree = behind(changed_to("info"), 1);
+    git(&tree, AFTER, &["-C", REMOTE, "branch", "--move", "trunk"]);
+    assert_eq!(outcome(&tree), Outcome::Asked);
+}
+
+/// The workload was created before the last commit, and `kubectl replace` has left its selector alone.
+#[test]
+fn the_clone_must_be_newer_than_the_last_deploy() {
+    let mut tree = behind(changed_to("error"), 0);
+    tree.live.workload["metadata"]["creationTimestamp"] = json!("2026-02-01T12:00:00Z");
+    tree.live.workload["metadata"]["managedFields"] = json!([{"manager": "kubectl-replace", "time": AFTER}]);
+
+    assert!(is_noted(&without_remote(tree)));
+}
+
+/// The clone lacks `qa/web.yaml`, which has the live level and these resources.
+#[rstest]
+#[case::with_the_live_resources(BEFORE, "900m", doubted("us"))]
+#[case::with_the_same_resources(BEFORE, "100m", verified("us"))]
+#[case::from_after_the_deploy(AFTER, "900m", verified("us"))]
+fn a_new_environment_may_be_the_source(#[case] added_at: &str, #[case] cpu: &str, #[case] want: Outcome) {
+    let mut tree = manifests(LONG_BEFORE);
+    tree.live.workload["spec"] = json_documents(&with_level("info").replace("100m", "900m"))[0]["spec"].clone();
+    commit(&mut tree, added_at, "qa/web.yaml", &with_level("info").replace("100m", cpu));
+    tree.names.remove("qa/web.yaml");
+
+    assert_eq!(outcome(&behind(tree, 1)), want);
+}
+
+#[rstest]
+#[case::without_commits_of_its_own("HEAD~1", "upstream")]
+#[case::with_commits_of_its_own("HEAD", "origin")]
+#[tokio::test]
+async fn a_fork_stands_for_its_upstream(#[case] origin: &str, #[case] want: &str) {
+    let tree = manifests(BEFORE);
+    git(&tree, AFTER, &["remote", "add", "origin", "fork"]);
+    git(&tree, AFTER, &["update-ref", "refs/remotes/origin/main", origin]);
+    git(&tree, AFTER, &["update-ref", "refs/remotes/upstream/main", "HEAD~1"]);
+
+    let repository = git::Git::open(tree.directory.path()).await.unwrap();
+    assert_eq!(repository.known_remote().await.name, want);
+}
+
 /// The clone has the remote's branch `other`, and does not know which one is the default.
 #[rstest]
 #[case::a_single_branch("origin", "other", doubted("us"))]
