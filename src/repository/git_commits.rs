@@ -24,7 +24,7 @@ pub(crate) struct RemoteBranch {
     pub commit: String,
 }
 
-/// The remote whose default branch is deployed, as the clone knows it.
+/// The default branch as the clone knows it, and the name of the remote that may have more of it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MainRemote {
     pub name: String,
@@ -188,7 +188,7 @@ impl Git {
         Ok(remotes[0].to_owned())
     }
 
-    /// The main remote, or `upstream` if the main one is a fork of it without commits of its own.
+    /// If the main remote is a fork without commits of its own, its `upstream` has the newer ones.
     pub(super) async fn known_remote(&self) -> MainRemote {
         let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
         let default_branch = self.remote_default(&name).await.ok().flatten();
@@ -197,7 +197,7 @@ impl Git {
             && let Ok(Some(upstream)) = self.remote_default(UPSTREAM).await
             && self.merge_base(&own.commit, &upstream.commit).await.is_ok_and(|base| base.as_ref() == Some(&own.commit))
         {
-            return MainRemote { name: UPSTREAM.to_owned(), default_branch: Some(upstream) };
+            return MainRemote { name: UPSTREAM.to_owned(), default_branch };
         }
         MainRemote { name, default_branch }
     }

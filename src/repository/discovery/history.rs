@@ -97,7 +97,7 @@ impl<'a> DeployHistory<'a> {
     /// The YAML files that the branch had at the last deploy, and that the checkout lacks.
     pub(crate) fn files_missing_from_checkout(&self) -> Vec<String> {
         let branch = self.branch();
-        let missing = branch.contents.keys().filter(|file| !self.files.has(file));
+        let missing = branch.files_added_since_checkout().iter().filter(|file| !self.files.has(file));
         missing.filter(|file| !branch.is_added_after(file, self.live.last_deployed_at())).cloned().collect()
     }
 

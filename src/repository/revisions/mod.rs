@@ -28,6 +28,7 @@ const MAX_COMMITS: usize = 200;
 
 /// The options of `git log` that select a kind of change.
 const MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=M"];
+const ADDED_OR_MODIFIED: [&str; 2] = ["--no-renames", "--diff-filter=AM"];
 const ADDED: [&str; 2] = ["--find-renames", "--diff-filter=A"];
 const ADDED_OR_RENAMED: [&str; 2] = ["--no-renames", "--diff-filter=A"];
 
@@ -56,6 +57,7 @@ pub(crate) struct DeployedBranch {
     additions: OnceLock<Vec<Change>>,
     /// The commits that have added or renamed files.
     arrivals: OnceLock<Vec<Change>>,
+    added_since_checkout: OnceLock<Vec<String>>,
     is_shallow: OnceLock<bool>,
     coverage_without_default: OnceLock<Coverage>,
     /// The default branch as the remote has it.
@@ -165,6 +167,22 @@ impl DeployedBranch {
         recent.chain(self.contents.keys()).cloned().collect()
     }
 
+    /// The YAML files that the branch has got since the checkout has left it.
+    pub(crate) fn files_added_since_checkout(&self) -> &[String] {
+        self.added_since_checkout.get_or_init(|| {
+            let Some((checkout, tip)) =
+                self.checkout.as_ref().zip(self.tip.as_ref()).filter(|_| !self.contents.is_empty())
+            else {
+                return Vec::new();
+            };
+
+            let range = format!("{checkout}...{tip}");
+            let listed = self.git(&["diff", "--name-only", "-z", "--no-renames", "--diff-filter=A", &range, "--"]);
+            let added = split_nul(listed.as_deref().unwrap_or_default());
+            added.filter(|file| self.contents.contains_key(*file)).map(str::to_owned).collect()
+        })
+    }
+
     /// Whether the branch has got this file since then.
     pub(crate) fn is_added_after(&self, file: &str, since: Timestamp) -> bool {
         let additions = self.additions.get_or_init(|| self.log(self.tip.as_deref(), ADDED, &[], MAX_COMMITS));
@@ -244,7 +262,7 @@ impl DeployedBranch {
     }
 
     fn checkout_changed_at(&self, files: &[String]) -> Option<Timestamp> {
-        let newest = || self.log(self.checkout.as_deref(), MODIFIED, files, 1).pop().map(|change| change.at);
+        let newest = || self.log(self.checkout.as_deref(), ADDED_OR_MODIFIED, files, 1).pop().map(|change| change.at);
         self.checkout_changed_at.get_or_compute(files.to_vec(), newest)
     }
 

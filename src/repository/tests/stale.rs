@@ -126,6 +126,28 @@ fn a_new_environment_may_be_the_source(#[case] added_at: &str, #[case] cpu: &str
     assert_eq!(outcome(&behind(tree, 1)), want);
 }
 
+#[test]
+fn a_branch_may_move_and_resize_its_source() {
+    let mut tree = behind(manifests(LONG_BEFORE), 0);
+    git(&tree, AFTER, &["rm", "--quiet", "us/web.yaml"]);
+    tree.names.remove("us/web.yaml");
+    commit(&mut tree, AFTER, "envs/us/web.yaml", &with_level("info").replace("100m", "900m"));
+
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+/// The default branch has swapped the levels. The checkout still has `us/web.yaml` as it was added.
+#[test]
+fn an_outdated_checkout_may_have_been_deployed() {
+    let mut tree = manifests(LONG_BEFORE);
+    commit(&mut tree, BEFORE, "us/web.yaml", &with_level("debug"));
+    commit(&mut tree, BEFORE, "eu/web.yaml", &with_level("info"));
+    publish(&mut tree);
+    git(&tree, AFTER, &["reset", "--quiet", "--hard", "HEAD~2"]);
+
+    assert_eq!(outcome(&tree), Outcome::Asked);
+}
+
 #[rstest]
 #[case::without_commits_of_its_own("HEAD~1", "upstream")]
 #[case::with_commits_of_its_own("HEAD", "origin")]

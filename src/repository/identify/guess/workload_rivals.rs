@@ -104,7 +104,9 @@ impl Choice<'_> {
             let sizes = SizeFit::Installed { contradicted: other.mismatch.contradicted().cloned().collect() };
             Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some()
         })?;
-        (!self.has_chosen_had_sizes(deployed)).then(|| Doubt::SizesOfOtherSource { other: rival.name.clone() })
+
+        let is_own = self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed);
+        (!is_own).then(|| Doubt::SizesOfOtherSource { other: rival.name.clone() })
     }
 
     /// The checkout counts too, because a branch may have been deployed before its merge.
@@ -119,21 +121,34 @@ impl Choice<'_> {
         })
     }
 
+    /// The checkout or the default branch may have moved the chosen source.
+    fn has_sizes_under_other_name(&self, deployed: &Value) -> bool {
+        let branch = DeployHistory::of(self.subject).branch();
+        let missing = branch.contents.keys().filter(|file| !self.snapshot.files.has(file));
+
+        let others = self.fits_on_default_branch(missing.cloned().collect());
+        others
+            .iter()
+            .any(|other| has_sizes(&other.rendered, deployed) && !self.chosen.mismatch.rules_out(&other.mismatch))
+    }
+
     fn by_new_files(&self) -> Option<Doubt> {
-        let history = DeployHistory::of(self.subject);
-        let branch = history.branch();
+        let others = self.fits_on_default_branch(DeployHistory::of(self.subject).files_missing_from_checkout());
+        let rival = others.into_iter().find(|other| self.fits_better(other))?;
+        Some(Doubt::OnlyOnDefaultBranch { other: rival.name })
+    }
+
+    /// Renders the files that are closest to the chosen source, and of its kind. A patch is no source by itself.
+    fn fits_on_default_branch(&self, mut files: Vec<String>) -> Vec<Fit> {
+        let branch = DeployHistory::of(self.subject).branch();
         let tip = Snapshot { edits: &branch.contents, ..self.snapshot };
 
-        let mut files = history.files_missing_from_checkout();
-        files.retain(|file| is_kustomization(file) || branch.contents[file].contains(&self.subject.workload.name));
-        files.sort_by_cached_key(|file| Reverse(shared_names(file, &self.chosen.name)));
-
-        // A patch is no source by itself.
         let is_overlay = is_kustomization(&self.chosen.name);
         files.retain(|file| is_kustomization(file) == is_overlay);
+        files.retain(|file| is_overlay || branch.contents[file].contains(&self.subject.workload.name));
+        files.sort_by_cached_key(|file| Reverse(shared_names(file, &self.chosen.name)));
 
-        let mut others = files.into_iter().take(MAX_NEW_FILES).filter_map(|file| self.fit_of_file(tip, file));
-        others.find(|other| self.fits_better(other)).map(|other| Doubt::OnlyOnDefaultBranch { other: other.name })
+        files.into_iter().take(MAX_NEW_FILES).filter_map(|file| self.fit_of_file(tip, file)).collect()
     }
 
     fn fit_of_file(&self, snapshot: Snapshot<'_>, file: String) -> Option<Fit> {
