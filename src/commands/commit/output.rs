@@ -79,6 +79,7 @@ impl CommitItem {
             "customResource": self.placement.custom_resource,
             "verified": self.placement.unverified().is_none(),
             "notVerifiedReason": self.placement.unverified(),
+            "notes": self.placement.unread,
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "alsoChanges": self.placement.also_changes(),
             "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),

@@ -53,7 +53,7 @@ impl Tree {
         output.stdout
     }
 
-    fn push_to_new_remote(&self) {
+    pub fn push_to_new_remote(&self) {
         self.git(&["init", "--quiet", "--bare", "../remote.git"]);
         self.git(&["remote", "add", "origin", "../remote.git"]);
         self.git(&["push", "--quiet", "origin", "main"]);
