@@ -95,7 +95,7 @@ fn choose_in(
 ) -> Result<Source, PlacementError> {
     let then = Snapshot { edits: revision, ..snapshot };
     let mut chosen = choose(sought, then, naming)?;
-    chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf).or(chosen.note);
+    chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf);
     if revision == snapshot.edits {
         return Ok(chosen);
     }

@@ -91,13 +91,6 @@ impl Source {
         match DeployHistory::of(subject).coverage() {
             Coverage::Complete => self,
             Coverage::Missing(missing) => self.doubted([Doubt::MissingHistory(missing)]),
-            Coverage::Unchecked => {
-                let chosen = self.resolved.leaf.label();
-                let note = format!(
-                    "{chosen} fits best as of the last fetch; kapr could not ask the remote whether a newer commit was deployed"
-                );
-                Self { note: Some(note), ..self }
-            }
         }
     }
 

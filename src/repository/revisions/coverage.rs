@@ -6,6 +6,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::DeployedBranch;
+use super::download::FullHistory;
+use super::last_fetch::LastFetch;
 use crate::repository::render::tool::Tools;
 
 /// The time in which the deployed commit was the tip of the default branch.
@@ -15,20 +17,25 @@ pub(crate) struct Period {
     pub until: Timestamp,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Coverage {
     Complete,
-    /// The clone may be out of date, and the remote has not said whether it is.
-    Unchecked,
     Missing(MissingHistory),
 }
 
-/// What a clone is known to lack.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// What a clone lacks, or may lack.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum MissingHistory {
     OldCommits,
     NewCommits,
     DefaultBranch,
+    /// The clone has no commit and no fetch from after the deploy, and the remote has not told its tip.
+    FetchSinceDeploy,
+    /// The same, but the clone may be a copy, whose files do not show when it was fetched.
+    TimeOfFetch,
+    NameOfDefaultBranch {
+        remote: String,
+    },
 }
 
 /// The deployed branch, with any downloaded history, and whether that is enough.
@@ -38,7 +45,7 @@ pub(crate) struct CoveringBranch {
 }
 
 impl Coverage {
-    pub(crate) const fn is_missing(self) -> bool {
+    pub(crate) const fn is_missing(&self) -> bool {
         matches!(self, Self::Missing(_))
     }
 }
@@ -51,10 +58,13 @@ impl DeployedBranch {
             return self.with_coverage(local);
         }
 
-        let history = &tools.downloads.history;
-        let Some(remote_tip) = history.tip(tools, &self.root, &self.remote) else { return self.with_coverage(local) };
+        let may_only_be_behind = local == Coverage::Missing(MissingHistory::FetchSinceDeploy);
+        let Some(remote_tip) = tools.downloads.history.tip(tools, &self.root, &self.remote) else {
+            return if may_only_be_behind { self.as_last_fetched(period) } else { self.with_coverage(local) };
+        };
+
         let is_behind = self.ends_before(period.until) && self.cloned_tip() != Some(remote_tip);
-        if local == Coverage::Unchecked && self.cloned_tip() == Some(remote_tip) {
+        if may_only_be_behind && !is_behind {
             return self.with_coverage(Coverage::Complete);
         }
 
@@ -69,6 +79,27 @@ impl DeployedBranch {
         }
     }
 
+    /// A fetch after the deploy stands in for an answer of the remote.
+    fn as_last_fetched(self: &Arc<Self>, period: Period) -> CoveringBranch {
+        let tips = match self.last_fetch(period.until) {
+            LastFetch::Later(tips) => tips,
+            LastFetch::Earlier => return self.with_coverage(Coverage::Missing(MissingHistory::FetchSinceDeploy)),
+            LastFetch::Undated => return self.with_coverage(Coverage::Missing(MissingHistory::TimeOfFetch)),
+        };
+        if tips.iter().any(|tip| self.cloned_tip() == Some(tip)) {
+            return self.with_coverage(Coverage::Complete);
+        }
+
+        // The clone tracks the default branch of a fork, and has fetched further commits from its upstream. All of the
+        // tips are from after the deploy, so any one of them contains the deployed commit.
+        let tip = &tips[0];
+        let fetched = self.fetched.get_or_compute(tip.clone(), || self.extended_to(tip.clone(), None).map(Arc::new));
+        match fetched.filter(|branch| branch.tip.as_ref() == Some(tip)) {
+            Some(branch) => branch.with_coverage(branch.coverage_since(period.since)),
+            None => self.with_coverage(Coverage::Missing(MissingHistory::NewCommits)),
+        }
+    }
+
     fn with_coverage(self: &Arc<Self>, coverage: Coverage) -> CoveringBranch {
         CoveringBranch { branch: Arc::clone(self), coverage }
     }
@@ -78,11 +109,11 @@ impl DeployedBranch {
             return Coverage::Complete;
         }
         if self.cloned_tip().is_none() {
-            return *self.coverage_without_default.get_or_init(|| self.coverage_without_default_branch());
+            return self.coverage_without_default.get_or_init(|| self.coverage_without_default_branch()).clone();
         }
 
         match self.coverage_since(period.since) {
-            Coverage::Complete if self.ends_before(period.until) => Coverage::Unchecked,
+            Coverage::Complete if self.ends_before(period.until) => Coverage::Missing(MissingHistory::FetchSinceDeploy),
             coverage => coverage,
         }
     }
@@ -109,7 +140,10 @@ impl DeployedBranch {
         }
 
         let fetched = self.git(&["for-each-ref", "--count=1", &format!("refs/remotes/{remote}/")]);
-        if fetched.is_some_and(|listed| !listed.is_empty()) { Coverage::Unchecked } else { Coverage::Complete }
+        if fetched.is_none_or(|listed| listed.is_empty()) {
+            return Coverage::Complete;
+        }
+        Coverage::Missing(MissingHistory::NameOfDefaultBranch { remote: remote.clone() })
     }
 
     fn is_shallow(&self) -> bool {
@@ -125,12 +159,15 @@ impl DeployedBranch {
 
     fn download(&self, tools: &Tools) -> Option<Self> {
         let history = tools.downloads.history.download(tools, &self.root, &self.remote)?;
+        self.extended_to(history.tip.clone(), Some(history))
+    }
+
+    fn extended_to(&self, remote_tip: String, full_history: Option<Arc<FullHistory>>) -> Option<Self> {
         let checkout = self.git(&["rev-parse", "--verify", self.checkout.as_deref()?])?;
-        let remote_tip = history.tip.clone();
         let branch = Self {
             root: self.root.clone(),
             checkout: Some(checkout.trim().to_owned()),
-            full_history: Some(history),
+            full_history,
             ..Self::default()
         };
 
@@ -153,6 +190,25 @@ impl fmt::Display for MissingHistory {
             Self::DefaultBranch => {
                 "another source may have been deployed from the default branch, which this clone lacks"
             }
+            Self::FetchSinceDeploy => {
+                "this clone shows no fetch since the last deploy, which may have used another source; run `git fetch --all`"
+            }
+            Self::TimeOfFetch => {
+                "this clone does not show whether it was fetched since the last deploy, which may have used another source"
+            }
+            Self::NameOfDefaultBranch { remote } if needs_quotes(remote) => {
+                "another source may have been deployed from the default branch, whose name this clone lacks"
+            }
+            Self::NameOfDefaultBranch { remote } => {
+                return write!(
+                    f,
+                    "another source may have been deployed from the default branch, whose name this clone lacks; run `git remote set-head {remote} --auto`"
+                );
+            }
         })
     }
+}
+
+fn needs_quotes(word: &str) -> bool {
+    word.contains(|next: char| !next.is_alphanumeric() && !"-_./".contains(next))
 }

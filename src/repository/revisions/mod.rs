@@ -3,6 +3,7 @@
 
 pub(crate) mod coverage;
 pub(super) mod download;
+mod last_fetch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use jiff::Timestamp;
 
 use self::coverage::Coverage;
 use self::download::FullHistory;
+use self::last_fetch::LastFetch;
 use super::CONFIG_FILE;
 use super::deploy::HEAD;
 use super::files::{Edits, is_yaml};
@@ -60,6 +62,9 @@ pub(crate) struct DeployedBranch {
     added_since_checkout: OnceLock<Vec<String>>,
     is_shallow: OnceLock<bool>,
     coverage_without_default: OnceLock<Coverage>,
+    last_fetches: Memo<Timestamp, LastFetch>,
+    /// By tip, the default branch as another remote has given it to the clone.
+    fetched: Memo<String, Option<Arc<Self>>>,
     /// The default branch as the remote has it.
     downloaded: OnceLock<Option<Arc<Self>>>,
     commits_by_time: Memo<Timestamp, Option<String>>,

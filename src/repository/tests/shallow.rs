@@ -159,6 +159,7 @@ fn a_shallow_remote_leaves_the_doubt() {
 #[test]
 fn a_clone_that_starts_before_the_first_deploy_needs_no_remote() {
     let mut tree = without_remote(shallow(plain_helm(&[Us(ADD), DEPLOY])));
+    commit(&mut tree, "2026-12-01T12:00:00Z", "README.md", "");
     publish(&mut tree);
     assert_eq!(outcome(&tree), verified("eu"));
 }

@@ -34,8 +34,21 @@ fn changed_to(level: &str) -> WorkTree {
     tree
 }
 
-fn is_noted(tree: &WorkTree) -> bool {
-    tree.identify().unwrap().note.is_some()
+fn offline(mut tree: WorkTree) -> WorkTree {
+    tree.tools.is_offline = true;
+    tree
+}
+
+/// The tests create their clones long after the deploy, as a copy does.
+fn set_modified(tree: &WorkTree, file: &str, date: &str) {
+    let file = std::fs::File::open(tree.directory.path().join(".git").join(file)).unwrap();
+    file.set_modified(date.parse::<jiff::Timestamp>().unwrap().into()).unwrap();
+}
+
+fn fetch(tree: &WorkTree, date: &str, arguments: &[&str]) {
+    git(tree, date, &[&["fetch", "--quiet"], arguments].concat());
+    set_modified(tree, "FETCH_HEAD", date);
+    set_modified(tree, "config", LONG_BEFORE);
 }
 
 #[test]
@@ -51,21 +64,99 @@ fn a_clone_that_is_behind_gets_the_deployed_commit() {
 #[case::up_to_date(0)]
 #[case::behind(1)]
 fn a_commit_that_leaves_the_choice_alone_raises_no_doubt(#[case] lacking: usize) {
-    let tree = behind(changed_to("error"), lacking);
-
-    assert_eq!(outcome(&tree), verified("us"));
-    assert!(!is_noted(&tree));
+    assert_eq!(outcome(&behind(changed_to("error"), lacking)), verified("us"));
 }
 
-/// Nothing shows that the clone lacks a commit, and most such clones do not.
 #[test]
-fn a_remote_that_does_not_answer_gets_a_note() {
-    let mut tree = without_remote(behind(changed_to("error"), 0));
-    assert_eq!(outcome(&tree), verified("us"));
-    assert!(is_noted(&tree));
+fn a_clone_from_before_the_deploy_raises_a_doubt_without_its_remote() {
+    assert_eq!(outcome(&offline(behind(changed_to("info"), 1))), doubted("us"));
 
+    for tree in [plain_helm, helmfile].map(|layout| layout(&[Us(CHANGE), Eu(CHANGE), DEPLOY])) {
+        assert_eq!(outcome(&without_remote(behind(tree, 1))), doubted("us"));
+    }
+}
+
+#[test]
+fn a_named_source_needs_no_remote() {
+    let mut tree = offline(behind(changed_to("error"), 0));
     tree.options.naming.file = Some("us/web.yaml".to_owned());
-    assert!(!is_noted(&tree));
+
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[rstest]
+#[case::after_the_deploy(AFTER, &["--all"], verified("us"))]
+#[case::of_the_default_branch(AFTER, &["origin", "main"], verified("us"))]
+#[case::before_the_deploy(BEFORE, &["--all"], doubted("us"))]
+#[case::of_another_branch(AFTER, &["origin", "other"], doubted("us"))]
+#[case::of_another_repository(AFTER, &[".git/fork", "main"], doubted("us"))]
+fn a_fetch_without_new_commits_counts(#[case] date: &str, #[case] arguments: &[&str], #[case] want: Outcome) {
+    let tree = offline(behind(changed_to("error"), 0));
+    git(&tree, BEFORE, &["-C", REMOTE, "branch", "other"]);
+    git(&tree, BEFORE, &["clone", "--quiet", "--bare", REMOTE, ".git/fork"]);
+
+    fetch(&tree, date, arguments);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// git empties `FETCH_HEAD` before it connects.
+#[test]
+fn a_failed_fetch_does_not_count() {
+    let tree = behind(changed_to("error"), 0);
+    fetch(&tree, BEFORE, &[]);
+    let tree = without_remote(tree);
+
+    let failed = Command::new("git").arg("fetch").current_dir(tree.directory.path()).output().unwrap();
+    assert!(!failed.status.success());
+
+    assert_eq!(outcome(&tree), doubted("us"));
+}
+
+#[test]
+fn a_copy_does_not_make_an_old_fetch_new() {
+    let tree = offline(behind(changed_to("error"), 0));
+    fetch(&tree, BEFORE, &[]);
+
+    for file in ["config", "FETCH_HEAD"] {
+        set_modified(&tree, file, AFTER);
+    }
+
+    assert_eq!(outcome(&tree), doubted("us"));
+}
+
+/// `publish` has moved the branch to the last commit, which is from before the deploy.
+#[rstest]
+#[case::a_fetch(AFTER, "main", "fetch origin: fast-forward", verified("us"))]
+#[case::a_pull(AFTER, "main", "pull: fast-forward", verified("us"))]
+#[case::a_push(AFTER, "main", "update by push", verified("us"))]
+#[case::a_clone(AFTER, "HEAD", "clone: from .git/remote", verified("us"))]
+#[case::an_early_push(BEFORE, "main", "update by push", doubted("us"))]
+#[case::a_clone_of_another_clone(AFTER, "HEAD", "clone: from ../old", doubted("us"))]
+#[case::a_renamed_remote(AFTER, "main", "remote: renamed refs/remotes/old/main", doubted("us"))]
+#[case::a_new_default_branch(AFTER, "HEAD", "remote set-head", doubted("us"))]
+fn the_reflog_dates_the_tip(#[case] date: &str, #[case] name: &str, #[case] reason: &str, #[case] want: Outcome) {
+    let tree = offline(behind(changed_to("error"), 0));
+    let reference = format!("refs/remotes/origin/{name}");
+
+    git(&tree, date, &["update-ref", &reference, "HEAD~1"]);
+    git(&tree, date, &["update-ref", "-m", reason, &reference, "HEAD"]);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// The clone takes the default branch from a fork, which lacks the last commit of its upstream.
+#[rstest]
+#[case::with_the_live_level("info", Outcome::Asked)]
+#[case::with_another_level("error", verified("us"))]
+fn a_fetched_upstream_adds_its_commits(#[case] level: &str, #[case] want: Outcome) {
+    let mut tree = offline(behind(changed_to(level), 1));
+    git(&tree, AFTER, &["remote", "add", "upstream", REMOTE]);
+    tree.remote.name = "upstream".to_owned();
+
+    fetch(&tree, AFTER, &["upstream"]);
+
+    assert_eq!(outcome(&tree), want);
 }
 
 #[test]
@@ -73,7 +164,7 @@ fn a_clone_with_a_commit_from_after_the_deploy_needs_no_remote() {
     let mut tree = changed_to("error");
     commit(&mut tree, AFTER, "README.md", "");
 
-    assert!(!is_noted(&without_remote(behind(tree, 0))));
+    assert_eq!(outcome(&without_remote(behind(tree, 0))), verified("us"));
 }
 
 #[test]
@@ -109,7 +200,7 @@ fn the_clone_must_be_newer_than_the_last_deploy() {
     tree.live.workload["metadata"]["creationTimestamp"] = json!("2026-02-01T12:00:00Z");
     tree.live.workload["metadata"]["managedFields"] = json!([{"manager": "kubectl-replace", "time": AFTER}]);
 
-    assert!(is_noted(&without_remote(tree)));
+    assert_eq!(outcome(&without_remote(tree)), doubted("us"));
 }
 
 /// The clone lacks `qa/web.yaml`, which has the live level and these resources.
@@ -164,15 +255,14 @@ async fn a_fork_stands_for_its_upstream(#[case] origin: &str, #[case] want: &str
 
 /// The clone has the remote's branch `other`, and does not know which one is the default.
 #[rstest]
-#[case::a_single_branch("origin", "other", doubted("us"))]
-#[case::another_remote("upstream", "other", doubted("us"))]
-#[case::all_branches("origin", "*", verified("us"))]
-fn a_clone_of_another_branch_gets_the_default_one(#[case] name: &str, #[case] tracked: &str, #[case] offline: Outcome) {
-    let mut tree = with_remote(changed_to("info"), name, 1);
+#[case::a_single_branch("origin", "other")]
+#[case::another_remote("upstream", "other")]
+#[case::all_branches("origin", "*")]
+fn a_clone_of_another_branch_gets_the_default_one(#[case] name: &str, #[case] tracked: &str) {
+    let tree = with_remote(changed_to("info"), name, 1);
     git(&tree, AFTER, &["remote", "set-branches", name, tracked]);
     git(&tree, AFTER, &["update-ref", &format!("refs/remotes/{name}/other"), "HEAD"]);
     assert_eq!(outcome(&tree), Outcome::Asked);
 
-    tree.tools.is_offline = true;
-    assert_eq!(outcome(&tree), offline);
+    assert_eq!(outcome(&offline(tree)), doubted("us"));
 }
