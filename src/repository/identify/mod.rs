@@ -18,6 +18,7 @@ mod source;
 pub(crate) use self::guess::candidates::select_among;
 pub(crate) use self::guess::declaration_check::Findings;
 use self::guess::helmfile::{check_environment, helmfile_candidates};
+use self::guess::misnamed::better_source_note;
 use self::guess::search::select;
 use self::installed::lookalike_note;
 pub(crate) use self::source::{Basis, Scope, Source};
@@ -95,7 +96,8 @@ fn choose_in(
 ) -> Result<Source, PlacementError> {
     let then = Snapshot { edits: revision, ..snapshot };
     let mut chosen = choose(sought, then, naming)?;
-    chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf);
+    chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf)
+        .or_else(|| better_source_note(sought, then, &chosen));
     if revision == snapshot.edits {
         return Ok(chosen);
     }

@@ -31,7 +31,7 @@ pub(crate) struct Source {
     pub basis: Basis,
     /// Why the pipeline may not be the one that deploys the workload.
     pub doubts: Doubts,
-    /// What makes the choice weaker, although nothing speaks against it.
+    /// What makes the choice weaker, without putting it in doubt.
     pub note: Option<String>,
     /// Argo CD or Flux deploys it, whatever the basis, so scripts are not needed to tell what deploys the workload.
     pub is_named_by_owner: bool,

@@ -13,7 +13,7 @@ fn environments() -> WorkTree {
     manifests(LONG_BEFORE)
 }
 
-fn applied(mut tree: WorkTree, manifest: &str) -> WorkTree {
+pub(super) fn applied(mut tree: WorkTree, manifest: &str) -> WorkTree {
     tree.live.workload["metadata"]["annotations"][LAST_APPLIED] = json!(json_documents(manifest)[0].to_string());
     tree
 }

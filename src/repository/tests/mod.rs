@@ -21,6 +21,7 @@ mod helmfile;
 mod kustomize;
 mod lineage;
 mod loops;
+mod misnamed;
 mod new_places;
 mod orders;
 mod own_layer;

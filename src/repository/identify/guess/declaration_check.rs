@@ -219,7 +219,7 @@ fn has_value(text: &str, value: &str) -> bool {
     !value.is_empty() && text == value || value.len() > 2 && text.contains(value)
 }
 
-fn field_list<'a>(fields: impl IntoIterator<Item = &'a String>) -> String {
+pub(super) fn field_list<'a>(fields: impl IntoIterator<Item = &'a String>) -> String {
     let short = fields.into_iter().map(|field| {
         let in_pod = field.trim_start_matches("spec.template.spec.");
         let item = in_pod.rsplit_once('.').filter(|(item, key)| item.ends_with(']') && ["name", "value"].contains(key));

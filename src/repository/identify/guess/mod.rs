@@ -10,6 +10,7 @@ pub(super) mod deployed;
 pub(super) mod facts;
 pub(super) mod helmfile;
 pub(super) mod layers;
+pub(super) mod misnamed;
 mod past;
 pub(super) mod release;
 mod rival;
