@@ -58,6 +58,7 @@ use crate::clock::Clock as _;
 use crate::core::model::suggestion::{hint, new_branch};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult};
+use crate::render::prompt::Prompt;
 use crate::render::term::text::plural;
 use crate::repository::Tools;
 use crate::repository::git::Git;
@@ -292,7 +293,6 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     warn_if_shallow(chooser, &items).await;
     output::note_scripts(&items);
     output::note_schemas(&items);
-    output::note_unread_inputs(&items);
     output::note_operators(&items);
     if items.is_empty() && some_not_planned {
         output::print(session, git, &items, &refused, None, String::new)?;
@@ -301,6 +301,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
     }
 
     let outcome = if args.dry_run {
+        output::note_unread_inputs(&items);
         output::print(session, git, &items, &refused, None, || output::diff(&items))?;
         CommandOutcome::Previewed
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
@@ -363,6 +364,10 @@ async fn confirm_and_commit(
     }
     if !args.yes {
         crate::cli::ui::streams::write_stderr_verbatim(&output::preview(items));
+    }
+    output::note_unread_inputs(items);
+
+    if !args.yes {
         let branch =
             checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
         let action = if args.no_commit {
@@ -371,7 +376,7 @@ async fn confirm_and_commit(
             format!("makes {}", plural(changed.len(), "commit"))
         };
         let question = format!("This {action} on {branch} of {}.", git.root.display());
-        if !confirm_interruptibly(question.as_str()).await? {
+        if !confirm_interruptibly(Prompt::new(question).warnings(output::unverified_reminder(&changed))).await? {
             return Ok(false);
         }
     }

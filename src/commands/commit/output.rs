@@ -192,6 +192,14 @@ pub(super) fn note_scripts(items: &[CommitItem]) {
     }
 }
 
+/// For the prompt, because a long diff pushes the reasons off the screen.
+pub(super) fn unverified_reminder(changed: &[&CommitItem]) -> Option<String> {
+    let unverified = changed.iter().filter(|item| item.placement.unverified().is_some());
+    let names = unverified.map(|item| item.recommendation.workload.to_string()).collect::<Vec<_>>();
+
+    (!names.is_empty()).then(|| format!("not verified, as explained above the diff: {}", name_list(names, MAX_NAMES)))
+}
+
 /// The diff and each workload's changes, shown before the prompt.
 pub(crate) fn preview(items: &[CommitItem]) -> String {
     let mut text = diff(items).lines().fold(String::new(), |text, line| text + &sanitize(line) + "\n");

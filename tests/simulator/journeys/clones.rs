@@ -71,7 +71,7 @@ async fn a_commit_cannot_be_verified_without_its_kustomization() {
     journey.git("remote set-url origin git@github.example:acme/shop.git");
     journey.git("switch -c resize");
     journey.kapr("commit deploy/web --offline --strict --yes", 7).await;
-    journey.kapr("commit deploy/web --offline --yes", 0).await;
+    journey.kapr("commit deploy/web --offline", 0).await;
     journey.show_last_commit();
     journey.kapr("status deploy/web", 0).await;
 
