@@ -12,6 +12,8 @@ concurrency:
 
 env:
   CARGO_INCREMENTAL: "0"
+  # The oldest version that kapr supports. Pinned, because each release adds pedantic lints.
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   lint:
@@ -19,8 +21,7 @@ jobs:
     timeout-minutes: 20
     steps:
     - uses: actions/checkout@v5
-    # Pinned, because each release adds pedantic lints.
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
     - uses: Swatinem/rust-cache@v2
     - run: cargo fmt --all --check
     - run: cargo clippy --locked --workspace --all-targets -- -D warnings
@@ -29,23 +30,12 @@ jobs:
     - uses: mamba-org/setup-micromamba@v2
     - run: .ci/scripts
 
-  minimum-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    steps:
-    - uses: actions/checkout@v5
-    - run: |
-        version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-        rustup toolchain install "$version" --profile minimal
-        rustup default "$version"
-    - uses: Swatinem/rust-cache@v2
-    - run: cargo build --locked
-
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
     - uses: actions/checkout@v5
+    - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
     - uses: Swatinem/rust-cache@v2
     - run: cargo test --locked
       env: {KAPR_TEST_FULL: 1, PROPTEST_CASES: 256}
@@ -94,7 +84,7 @@ jobs:
     # ring has a little C, which needs musl's headers.
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
-    - run: rustup target add ${{ matrix.target }}
+    - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update --target ${{ matrix.target }}
     - uses: Swatinem/rust-cache@v2
       with:
         key: ${{ matrix.target }}

@@ -1,6 +1,6 @@
 # Runs `.ci/run --full` every night. Its cluster tests use tests/cluster, which needs root: set the repository variable
 # KAPR_FULL_RUNNER to the label of such a runner. Without it, the run warns of what it skipped.
-# The runs under Wine and qemu (.ci/platforms) need root and micromamba on that runner.
+# The runs under Wine and qemu (.ci/platforms) need root on that runner.
 name: full
 on:
   schedule:
@@ -16,7 +16,7 @@ jobs:
     steps:
     - uses: actions/checkout@v5
     # Pinned, because each release adds pedantic lints.
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup override set 1.95
+    - run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup override set 1.100
     - uses: Swatinem/rust-cache@v2
       # Otherwise the action removes the programs in ~/.cargo/bin, which a self-hosted runner still needs.
       with: {cache-bin: false}

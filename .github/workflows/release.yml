@@ -9,7 +9,7 @@ permissions: {contents: read}
 
 env:
   # Pinned, so that the compiler does not depend on the image of a runner.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
 
 jobs:
   version:
