@@ -84,7 +84,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .stderr(slave)
         .spawn()?;
     let scrollback_lines = 0;
-    let terminal = Parser::new(rows, columns, scrollback_lines);
+    let terminal = Parser::new(rows.try_into()?, columns.try_into()?, scrollback_lines);
     let terminal = skip_until(&prompt, &output, terminal)?;
     keyboard.write_all(b"y\n")?;
     let frames = record(&output, terminal, || child.try_wait().is_ok_and(|status| status.is_some()));
@@ -163,13 +163,13 @@ fn animated_svg(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std
 fn render_screen(screen: &Screen) -> String {
     let (rows, columns) = screen.size();
     let mut out = String::new();
-    for row in 0..rows {
+    for row in 0..rows.get() {
         let mut column = 0;
-        while column < columns {
+        while column < columns.get() {
             let first_column = column;
             let attributes = style_attributes(screen.cell(row, column));
             let mut text = String::new();
-            while column < columns && style_attributes(screen.cell(row, column)) == attributes {
+            while column < columns.get() && style_attributes(screen.cell(row, column)) == attributes {
                 let cell = screen.cell(row, column).map(Cell::contents).filter(|cell| !cell.is_empty());
                 text.push_str(cell.unwrap_or(" "));
                 column += 1;

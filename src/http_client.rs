@@ -5,7 +5,7 @@ use reqwest::{Client, ClientBuilder};
 /// A client builder with kapr's user agent. `is_plain_http` says that the server's URL starts with `http://`.
 pub(crate) fn builder(is_plain_http: bool) -> ClientBuilder {
     // The builder panics without a crypto provider. This is a no-op if the binary has already installed one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    crate::crypto::install();
     let builder = Client::builder().user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
     // kapr's container image has no system CA certificates. Building then fails, although plain HTTP needs none.
     if is_plain_http && Client::builder().build().is_err() { builder.tls_certs_only([]) } else { builder }

@@ -11,6 +11,7 @@ pub mod clock;
 pub mod cluster;
 pub mod commands;
 pub mod core;
+pub mod crypto;
 mod engine;
 mod error;
 pub mod hook;
@@ -49,8 +50,7 @@ fn cannot_start(error: &std::io::Error) -> ExitCode {
 
 fn run() -> ExitCode {
     commands::completion::complete_if_requested(commands::command);
-    // Fails only if the embedding program has already installed a provider.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    crypto::install();
     #[cfg(unix)]
     raise_open_file_limit();
     let runtime = match tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_SIZE).enable_all().build() {

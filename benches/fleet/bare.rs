@@ -41,8 +41,12 @@ impl Bare {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
+        #[expect(deprecated, reason = "the baseline uses the cryptography of kapr")]
+        let provider = rustls::crypto::ring::default_provider();
+        let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
+        let tls = tls.with_root_certificates(roots).with_no_client_auth();
         let https = hyper_rustls::HttpsConnectorBuilder::new()
-            .with_tls_config(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+            .with_tls_config(tls)
             .https_only()
             .enable_http2()
             .wrap_connector(tcp);

@@ -19,12 +19,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     // Shares the diagnostics of `source`.
     ("manifest", &["core", "source"]),
     ("repository", &["core", "manifest", "source", "program"]),
-    ("cluster", &["core", "http_client", "program"]),
+    ("cluster", &["core", "crypto", "http_client", "program"]),
     // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
-    ("metrics", &["core", "cluster", "http_client", "program"]),
+    ("metrics", &["core", "cluster", "crypto", "http_client", "program"]),
     ("hook", &["core", "http_client", "program"]),
-    ("http_client", &[]),
+    ("http_client", &["crypto"]),
+    ("crypto", &[]),
     ("program", &[]),
     ("engine", &["core", "cluster", "store", "metrics", "hook", "clock"]),
     // Shares no code with the product, so that it cannot share its mistakes.

@@ -68,11 +68,6 @@ fn hook_input() -> HookInput {
     }
 }
 
-fn install_crypto_provider() {
-    // Fails only if another test in this process has already installed it.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-}
-
 /// Runs a hook to completion. Local-only output lines are returned in brackets.
 async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
     let (output, mut lines) = mpsc::unbounded_channel();
@@ -138,7 +133,7 @@ async fn http_status_codes(
     #[case] outcome: HookOutcome,
     #[case] message: &str,
 ) {
-    install_crypto_provider();
+    kapr::crypto::install();
     let server = MockServer::start().await;
     let pod = serde_json::json!({"pod": {"namespace": "shop", "name": "web-1", "uid": "u-1", "labels": {"app": "web"}},
         "eviction": "pod-1-web-1", "responder": "acme.io/x", "attempt": 2});
@@ -154,7 +149,7 @@ async fn http_status_codes(
 #[case::repeats_the_post(307, HookOutcome::Done)]
 #[tokio::test]
 async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outcome: HookOutcome) {
-    install_crypto_provider();
+    kapr::crypto::install();
     let server = MockServer::start().await;
     let redirect = ResponseTemplate::new(status).insert_header("location", "/moved");
     Mock::given(wiremock::matchers::path("/")).respond_with(redirect).mount(&server).await;
@@ -165,7 +160,7 @@ async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outc
 
 #[tokio::test]
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
-    install_crypto_provider();
+    kapr::crypto::install();
     let (result, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
     assert_eq!(result.outcome, HookOutcome::Retry);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());

@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn the_view_is_suspended_for_a_prompt_and_redrawn_below_it() {
-        let mut screen = FakeTerminal(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
+        let mut screen = FakeTerminal(Arc::new(Mutex::new(vt100::Parser::default())));
         let terminal = Terminal::with_writer(Box::new(screen.clone()));
         let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);
         let mut now = jiff::Timestamp::UNIX_EPOCH;

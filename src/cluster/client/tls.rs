@@ -12,6 +12,8 @@ use rustls::{
     SignatureScheme,
 };
 
+use crate::crypto;
+
 /// Parses the certificates in a PEM file, up to a damaged block. `None` if there are none.
 pub(crate) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let certificates = CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect::<Vec<_>>();
@@ -22,7 +24,7 @@ pub(crate) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
 pub(crate) fn config_with(
     verifier: Arc<dyn ServerCertVerifier>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(crypto::provider());
     Ok(builder.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(verifier))
 }
 
@@ -48,8 +50,7 @@ pub(crate) fn likely_cause(mut error: &(dyn std::error::Error + 'static)) -> Opt
 pub(crate) fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn ServerCertVerifier>, Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let ca_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let ca_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), crypto::provider()).build();
     let ca_verifier = ca_verifier.map_err(|error| Error::General(error.to_string()))?;
     Ok(Arc::new(TrustVerifier { ca_verifier, trusted }))
 }

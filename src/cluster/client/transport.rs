@@ -43,7 +43,11 @@ pub(crate) fn client(config: &Config, identity: Option<CertifiedKey>, http2: boo
     let identity = identity.map(Arc::new);
     let tls = if config.cluster_url.scheme_str() == Some("http") {
         // Plain HTTP must also work on a machine without CA certificates.
-        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
+        rustls::ClientConfig::builder_with_provider(crate::crypto::provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions of TLS")
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth()
     } else {
         tls_config_for(config, identity.clone())?
     };

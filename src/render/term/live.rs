@@ -211,12 +211,18 @@ mod tests {
                 Box::new(move || Some(*shared_size.lock().unwrap())),
                 false,
             );
-            Self { live, output, processed_bytes: 0, size, terminal: vt100::Parser::new(rows, columns, 100) }
+            Self {
+                live,
+                output,
+                processed_bytes: 0,
+                size,
+                terminal: vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 100),
+            }
         }
 
         fn resize(&mut self, columns: u16, rows: u16) {
             *self.size.lock().unwrap() = (columns, rows);
-            self.terminal.screen_mut().set_size(rows, columns);
+            self.terminal.screen_mut().set_size(rows.try_into().unwrap(), columns.try_into().unwrap());
         }
 
         fn replay(&mut self, script: &EventScript) {

@@ -64,7 +64,7 @@ impl Terminal {
         let child_end =
             OpenOptions::new().read(true).write(true).open(std::ffi::OsStr::from_bytes(name.to_bytes())).unwrap();
         let test_end = File::from(test_end);
-        let screen = Arc::new(Mutex::new(vt100::Parser::new(24, 80, 0)));
+        let screen = Arc::new(Mutex::new(vt100::Parser::default()));
         let (captured, mut reader) = (screen.clone(), test_end.try_clone().unwrap());
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];

@@ -42,7 +42,7 @@ pub async fn on_sandbox(version: Version, case: &str, run: impl AsyncFnOnce(&Clu
 
 pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluster)) {
     let path = std::env::var_os("KAPR_TEST_KUBECONFIG").expect("tests/cluster sets KAPR_TEST_KUBECONFIG");
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    kapr::crypto::install();
     let kubeconfig = Kubeconfig::read_from(path).expect("KAPR_TEST_KUBECONFIG names a kubeconfig");
     let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
         .await

@@ -217,14 +217,16 @@ impl ClientCertVerifier for AnyClient {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        kapr::crypto::provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
 fn acceptor(server: &Identity) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder().with_client_cert_verifier(Arc::new(AnyClient)).with_single_cert(chain, key);
+    let builder =
+        ServerConfig::builder_with_provider(kapr::crypto::provider()).with_safe_default_protocol_versions().unwrap();
+    let config = builder.with_client_cert_verifier(Arc::new(AnyClient)).with_single_cert(chain, key);
     TlsAcceptor::from(Arc::new(config.unwrap()))
 }
 

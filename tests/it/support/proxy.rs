@@ -91,8 +91,7 @@ impl Proxy {
 
     /// Proxies to an HTTP or HTTPS URL, without verifying its certificate. Runs on a separate runtime.
     pub fn to(upstream: &str) -> Self {
-        // Another test may already have installed the provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        kapr::crypto::install();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let hook: Arc<Mutex<Hook>> = Arc::new(Mutex::new(Arc::new(|_| ProxyFault::Pass)));
         let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).no_proxy().build().unwrap();

@@ -32,8 +32,7 @@ fn params(name: &str, addresses: &[&str]) -> CertificateParams {
 
 impl Authority {
     pub fn new(name: &str) -> Self {
-        // Another test may already have installed the provider.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        kapr::crypto::install();
         let mut params = params(name, &[]);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
@@ -59,10 +58,14 @@ impl Authority {
     pub fn acceptor(&self, server: &Identity) -> TlsAcceptor {
         let mut roots = RootCertStore::empty();
         roots.add(self.0.der().clone()).unwrap();
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).allow_unauthenticated().build().unwrap();
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), kapr::crypto::provider());
+        let verifier = clients.allow_unauthenticated().build().unwrap();
         let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
-        let config = ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap();
+        let builder = ServerConfig::builder_with_provider(kapr::crypto::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap();
+        let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap();
         TlsAcceptor::from(Arc::new(config))
     }
 }
