@@ -10,6 +10,7 @@ use kube::api::PostParams;
 use tokio::task::JoinSet;
 
 use super::{FIELD_MANAGER, KubeCluster};
+use crate::cluster::api_time::to_api;
 use crate::core::model::workload::WorkloadView;
 
 /// How long a finished run waits for Events that are still in flight.
@@ -58,8 +59,8 @@ impl EventRecorder {
             message: Some(message),
             source: Some(EventSource { component: Some(FIELD_MANAGER.to_owned()), host: None }),
             reporting_component: Some(FIELD_MANAGER.to_owned()),
-            first_timestamp: Some(Time(at)),
-            last_timestamp: Some(Time(at)),
+            first_timestamp: Some(Time(to_api(at))),
+            last_timestamp: Some(Time(to_api(at))),
             count: Some(1),
             ..Event::default()
         };

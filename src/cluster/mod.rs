@@ -13,6 +13,7 @@ use crate::core::model::suggestion::{Hint, hint};
 
 pub(crate) mod adopt;
 mod advice;
+pub(crate) mod api_time;
 pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::configmap::{KubeStore, UID_ANNOTATION, metadata, object_name, read_error, write_error};
 use super::{LeaseClaim, RecordOwner, StoreError};
+use crate::cluster::api_time::{from_api, to_api};
 use crate::cluster::error_class::ApiErrorClass;
 use crate::core::record::lease::{LEASE_DURATION, LeaseView};
 
@@ -32,8 +33,8 @@ fn view(lease: Lease) -> LeaseView {
             .lease_duration_seconds
             .and_then(|seconds| u64::try_from(seconds).ok())
             .map_or(LEASE_DURATION, Duration::from_secs),
-        acquired_at: spec.acquire_time.map(|time| time.0),
-        renewed_at: spec.renew_time.map(|time| time.0),
+        acquired_at: spec.acquire_time.map(|time| from_api(time.0)),
+        renewed_at: spec.renew_time.map(|time| from_api(time.0)),
     }
 }
 
@@ -44,7 +45,7 @@ pub(super) async fn acquire(
     holder: &str,
 ) -> Result<String, StoreError> {
     // Informational only; expiry does not depend on this timestamp.
-    let now = MicroTime((store.now)());
+    let now = MicroTime(to_api((store.now)()));
     let seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
     let acquired = LeaseSpec {
         holder_identity: Some(holder.to_owned()),

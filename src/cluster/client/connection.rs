@@ -19,6 +19,7 @@ pub use super::middleware::Invocation;
 use super::middleware::{ClientMode, FailureReporter, Hooks, Middleware, Rebuild};
 pub use super::options::{ConnectOptions, Impersonation};
 use super::{credentials, exec_plugin, identity, oidc, snapshot, transport};
+use crate::cluster::api_time::to_api;
 use crate::core::model::failed_requests::FailureLog;
 use crate::core::model::recommendation::is_valid_name;
 
@@ -167,7 +168,7 @@ async fn make_client(
     let built = tokio::task::spawn_blocking(move || transport::client(&config, identity, http2)).await;
     let built = built
         .map_err(|error| ConnectError::Client { server: resolved.server_url.clone(), reason: error.to_string() })?;
-    Ok(built.map_err(|error| config::connect_error(&error, resolved))?.with_valid_until(expires_at))
+    Ok(built.map_err(|error| config::connect_error(&error, resolved))?.with_valid_until(expires_at.map(to_api)))
 }
 
 /// The callback that builds a client with fresh credentials. It pins the initial context and user, so that

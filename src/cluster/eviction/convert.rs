@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use serde_json::{Map, Value, json};
 
 use super::partial_pod::Pod;
+use crate::cluster::api_time::from_api;
 use crate::cluster::wire::annotations::{MIRROR, boosted, protections};
 use crate::cluster::wire::partial_pod::{ContainerStatus, PartialResources};
 use crate::core::eviction::conditions::{Condition, Conditions};
@@ -34,7 +35,7 @@ fn or_empty(text: Option<&String>) -> Box<str> {
 }
 
 fn created_at(meta: &ObjectMeta) -> Timestamp {
-    meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)
+    meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| from_api(time.0))
 }
 
 /// `None` if the pod has no name or UID, which never happens with a real API server.
@@ -74,7 +75,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         is_mirror,
         is_pending: phase == Some("Pending"),
         terminated: terminal_phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
-        deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
+        deleting_at: meta.deletion_timestamp.as_ref().map(|time| from_api(time.0)),
         has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),
         responders: responders
             .map(|responder| Responder { name: responder.name.as_str().into(), priority: responder.priority })
@@ -83,7 +84,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         resources: container_resources(pod),
         boosted: meta.annotations.as_ref().map(boosted).unwrap_or_default(),
         protections: meta.annotations.as_ref().map(protections).unwrap_or_default(),
-        created_at: meta.creation_timestamp.as_ref().map(|time| time.0),
+        created_at: meta.creation_timestamp.as_ref().map(|time| from_api(time.0)),
         owners: meta.owner_references.iter().flatten().map(|owner| json!(owner)).collect(),
         claims: claims.map(|claim| claim.claim_name.clone()).collect(),
         constraints: Box::new(spec.constraints()),
@@ -156,7 +157,7 @@ fn conditions(list: Option<&Vec<KubeCondition>>) -> Conditions {
             is_true: condition.status == "True",
             reason: condition.reason.as_str().into(),
             message: condition.message.as_str().into(),
-            since: condition.last_transition_time.0,
+            since: from_api(condition.last_transition_time.0),
         })
     };
     Conditions { failed: find("Failed"), evicted: find("TargetEvicted") }
@@ -219,7 +220,7 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
     let reports = status.responders.as_deref().unwrap_or_default();
     let convert = |responder: &TargetResponder| {
         let report = reports.iter().find(|report| report.name == responder.name);
-        let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| time.0);
+        let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| from_api(time.0));
         ResponderView {
             name: responder.name.as_str().into(),
             priority: responder.priority,
@@ -252,7 +253,7 @@ fn driver_writes(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<
     let driver = |entry: &ManagedFieldsEntry| DriverWrite {
         eviction: eviction_uid.into(),
         manager: or_empty(entry.manager.as_ref()),
-        wrote_at: entry.time.as_ref().map(|time| time.0),
+        wrote_at: entry.time.as_ref().map(|time| from_api(time.0)),
     };
     fields.iter().filter(|entry| is_driver(entry)).map(driver).collect()
 }

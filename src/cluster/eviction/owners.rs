@@ -7,6 +7,7 @@ use kube::discovery::{Scope, pinned_kind};
 use kube::{Api, Client, ResourceExt as _};
 
 use crate::cluster::ClusterError;
+use crate::cluster::api_time::from_api;
 use crate::cluster::wire::partial_workload::resource;
 use crate::core::eviction::objects::OwnerRef;
 use crate::core::eviction::owner::OwnerView;
@@ -54,7 +55,7 @@ fn view(object: &DynamicObject, is_known_kind: bool) -> OwnerView {
         // The annotation of an empty ReplicaSet is no longer updated.
         controller_replicas: annotated.filter(|_| replicas > Some(0)),
         min_ready: Duration::from_secs(min_ready.unwrap_or_default().into()),
-        created_at: object.creation_timestamp().map(|time| time.0),
+        created_at: object.creation_timestamp().map(|time| from_api(time.0)),
         surplus: 0,
         revision: object.annotations().get("deployment.kubernetes.io/revision").and_then(|text| text.parse().ok()),
         progress_deadline: spec["progressDeadlineSeconds"].as_u64().map(Duration::from_secs),

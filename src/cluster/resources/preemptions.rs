@@ -9,6 +9,7 @@ use kube::runtime::watcher::Config;
 use kube::{Api, Client};
 
 use crate::cluster::ClusterError;
+use crate::cluster::api_time::from_api;
 use crate::cluster::cache::reflector::Reflector;
 use crate::core::model::pod::PodUid;
 
@@ -32,7 +33,8 @@ pub(crate) async fn preempted(
 ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
     let preemptors = preemptors.iter().map(|uid| &*uid.0).collect::<BTreeSet<_>>();
     let is_relevant = |event: &Event| {
-        event.metadata.creation_timestamp.as_ref().is_none_or(|at| at.0 >= since) && is_preempted_by(event, &preemptors)
+        event.metadata.creation_timestamp.as_ref().is_none_or(|at| from_api(at.0) >= since)
+            && is_preempted_by(event, &preemptors)
     };
     if let Some(cache) = cache
         && let Some(events) = cache.list(is_relevant).await

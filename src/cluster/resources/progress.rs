@@ -4,13 +4,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectM
 use serde_json::Value;
 
 use super::owners::controller;
+use crate::cluster::api_time::from_api;
 use crate::cluster::wire::partial_pod::Condition;
 use crate::cluster::wire::partial_workload::PartialWorkload;
 use crate::core::model::workload::progress::{JobState, Progress};
 use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadRef};
 
 pub(super) fn of_metadata(reference: &WorkloadRef, meta: &ObjectMeta) -> Progress {
-    let created_at = meta.creation_timestamp.as_ref().map(|time| time.0);
+    let created_at = meta.creation_timestamp.as_ref().map(|time| from_api(time.0));
     let writes = meta.managed_fields.iter().flatten().filter(|entry| writes_spec(entry));
     let cron_job = controller(meta).filter(|owner| owner.kind == "CronJob").map(|owner| RelatedWorkload {
         reference: WorkloadRef { kind: WorkloadKind::CronJob, name: owner.name.clone(), ..reference.clone() },
@@ -18,7 +19,7 @@ pub(super) fn of_metadata(reference: &WorkloadRef, meta: &ObjectMeta) -> Progres
     });
     Progress {
         created_at,
-        changed_at: writes.filter_map(|entry| Some(entry.time.as_ref()?.0)).max().max(created_at),
+        changed_at: writes.filter_map(|entry| Some(from_api(entry.time.as_ref()?.0))).max().max(created_at),
         cron_job,
         ..Progress::default()
     }
@@ -50,8 +51,8 @@ pub(super) fn add_schedule(progress: &mut Progress, object: &Value) {
 fn third_start_without_success(schedule: &str, progress: &Progress) -> Option<jiff::Timestamp> {
     let since = progress.last_success.max(progress.changed_at).max(progress.created_at)?;
     let mut starts =
-        schedule.parse::<croner::Cron>().ok()?.iter_after(chrono::DateTime::from_timestamp(since.as_second(), 0)?);
-    jiff::Timestamp::from_second(starts.nth(2)?.timestamp()).ok()
+        schedule.parse::<croner::Cron>().ok()?.iter_after(since.to_zoned_datetime(jiff::tz::TimeZone::UTC));
+    Some(starts.nth(2)?.timestamp())
 }
 
 pub(super) fn add_conditions(progress: &mut Progress, reference: &WorkloadRef, object: &PartialWorkload) {

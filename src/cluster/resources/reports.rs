@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::hpas::hpa_view;
 use super::inventory::paged;
+use crate::cluster::api_time::from_api;
 use crate::cluster::cache::list_watch::each_item;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::model::resources::quantity::Millicores;
@@ -93,7 +94,7 @@ fn add_event(warnings: &mut Warnings, event: Event) {
     if let Some((container, (_, probe))) = container.zip(probe) {
         warnings.probes.entry(uid).or_default().insert((container.to_owned(), *probe));
     } else if SHOWN_REASONS.contains(&reason.as_str()) && !only_repeats_the_state(&message) {
-        let entry = Warning { at: event.last_timestamp.map(|time| time.0), message };
+        let entry = Warning { at: event.last_timestamp.map(|time| from_api(time.0)), message };
         let known = warnings.messages.entry(uid).or_default();
         *known = entry.max(std::mem::take(known));
     }

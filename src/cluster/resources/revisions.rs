@@ -7,6 +7,7 @@ use kube::{Api, Client};
 use serde::Deserialize as _;
 
 use super::workloads::{is_owned_by, revision_number};
+use crate::cluster::api_time::from_api;
 use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::Spec;
 use crate::cluster::wire::partial_workload::PartialWorkload;
@@ -31,8 +32,8 @@ pub(super) struct StoredTemplate {
 
 impl StoredTemplate {
     fn new(meta: &ObjectMeta, number: u64, spec: &Spec, is_replica_set: bool) -> Self {
-        let writes = meta.managed_fields.iter().flatten().filter_map(|entry| Some(entry.time.as_ref()?.0));
-        let created = meta.creation_timestamp.as_ref().map(|time| time.0);
+        let writes = meta.managed_fields.iter().flatten().filter_map(|entry| Some(from_api(entry.time.as_ref()?.0)));
+        let created = meta.creation_timestamp.as_ref().map(|time| from_api(time.0));
         let has_earlier_numbers = meta.annotations.iter().flatten().any(|(key, _)| key.ends_with("/revision-history"));
         Self {
             number,

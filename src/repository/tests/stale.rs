@@ -42,7 +42,7 @@ fn offline(mut tree: WorkTree) -> WorkTree {
 /// The tests create their clones long after the deploy, as a copy does.
 fn set_modified(tree: &WorkTree, file: &str, date: &str) {
     let file = std::fs::File::open(tree.directory.path().join(".git").join(file)).unwrap();
-    file.set_modified(date.parse::<jiff::Timestamp>().unwrap().into()).unwrap();
+    file.set_modified(date.parse::<jiff::Timestamp>().unwrap().try_into().unwrap()).unwrap();
 }
 
 fn fetch(tree: &WorkTree, date: &str, arguments: &[&str]) {

@@ -34,6 +34,7 @@ use super::error::ConnectError;
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
 use super::response_cache;
 use super::warnings;
+use crate::cluster::api_time::from_api;
 use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::errors::{self, RequestError};
 use crate::core::model::failed_requests::FailureLog;
@@ -139,7 +140,7 @@ impl Middleware {
     }
 
     pub(crate) fn valid_until(&self) -> Option<Timestamp> {
-        *self.current().client.valid_until()
+        self.current().client.valid_until().map(from_api)
     }
 
     pub(crate) fn clock_skew(&self) -> Option<SignedDuration> {
