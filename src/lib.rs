@@ -25,6 +25,7 @@ pub mod sandbox;
 pub mod source;
 pub mod store;
 mod workflows;
+mod yaml;
 
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -54,7 +54,7 @@ pub(crate) async fn get_custom_resource(
     if object.is_none() && namespace.is_none() {
         let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
         let listed = Api::<DynamicObject>::all_with(client.clone(), &resource).list(&by_name).await;
-        let mut found = if_available(listed, &operation)?.map(|list| list.items).unwrap_or_default();
+        let mut found = if_available(listed, &operation)?.map_or_default(|list| list.items);
         // Only a unique match is used.
         object = found.pop().filter(|_| found.is_empty());
     }
@@ -216,7 +216,10 @@ pub(crate) async fn installed_release(client: &kube::Client, namespace: &str, na
 fn rendered_object(document: &str) -> Option<RenderedObject> {
     let comment = document.lines().find_map(|line| line.strip_prefix("# Source: "));
     let (_chart, path) = comment.and_then(|source| source.split_once('/')).unwrap_or_default();
-    Some(RenderedObject { source: path.to_owned(), manifest: serde_saphyr::from_str(document).ok()? })
+    Some(RenderedObject {
+        source: path.to_owned(),
+        manifest: crate::yaml::to_json(document, &serde_saphyr::options! {})?,
+    })
 }
 
 async fn deployed_release(client: &kube::Client, namespace: &str, name: &str) -> Option<Value> {

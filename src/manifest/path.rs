@@ -115,7 +115,7 @@ fn parse_with(text: &str, duplicates: DuplicateKeyPolicy) -> Option<Json> {
     budget: budget, with_snippet: false, strict_booleans: true, duplicate_keys: duplicates,
     emit_comments: false,
     };
-    serde_saphyr::from_str_with_options(text, options).ok()
+    crate::yaml::to_json(text, &options)
 }
 
 /// `parse` omits empty documents, so this matches by byte offset instead of by index.

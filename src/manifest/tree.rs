@@ -184,8 +184,8 @@ impl Builder {
         let location = document.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });
         let node = |anchor, value| Node { span: location, bytes: bytes.clone(), anchor, value };
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let plain = style == ScalarStyle::Plain && tag.is_none();
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
+                let plain = quotes(style) == Quotes::None && tag.is_none();
                 let null = plain && matches!(&*text, "" | "~" | "null" | "Null" | "NULL");
                 let scalar = || Value::Scalar { text: text.into_owned(), style: quotes(style) };
                 let value = if null { Value::Null } else { scalar() };
@@ -194,21 +194,21 @@ impl Builder {
                 }
                 self.add(node(anchor, value));
             }
-            Event::SequenceStart(style, anchor, _) => {
+            Event::SequenceStart { style, anchor_id: anchor, .. } => {
                 let flow = style == StructureStyle::Flow;
                 self.begin(node(anchor, Value::List { items: Vec::new(), flow }))?;
             }
-            Event::MappingStart(style, anchor, _) => {
+            Event::MappingStart { style, anchor_id: anchor, .. } => {
                 let flow = style == StructureStyle::Flow;
                 self.begin(node(anchor, Value::Map { entries: Vec::new(), flow }))?;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 if let Some(OpenCollection { mut node, .. }) = self.open.pop() {
                     node.bytes.end = bytes.end.max(node.bytes.start);
                     self.add(node);
                 }
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 self.aliased_anchors.insert(anchor);
                 let is_key = |open: &OpenCollection| matches!(open.node.value, Value::Map { .. }) && open.key.is_none();
                 let key = self.anchored_scalars.get(&anchor).filter(|_| self.open.last().is_some_and(is_key));
@@ -246,9 +246,10 @@ impl Builder {
 
 fn quotes(style: ScalarStyle) -> Quotes {
     match style {
-        ScalarStyle::Plain => Quotes::None,
-        ScalarStyle::SingleQuoted => Quotes::Single,
-        ScalarStyle::DoubleQuoted => Quotes::Double,
-        ScalarStyle::Literal | ScalarStyle::Folded => Quotes::Block,
+        ScalarStyle::Plain { .. } => Quotes::None,
+        ScalarStyle::SingleQuoted { .. } => Quotes::Single,
+        ScalarStyle::DoubleQuoted { .. } => Quotes::Double,
+        // Literal and folded scalars.
+        _ => Quotes::Block,
     }
 }

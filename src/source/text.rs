@@ -229,10 +229,9 @@ impl Document<'_> {
     /// The position of a syntax error in the whole text.
     pub(crate) fn syntax_error_span(&self, error: &ScanError) -> SourceSpan {
         let reported = SourceSpan { line: error.marker().line(), column: error.marker().col() + 1, width: 1 };
-        // For these two errors, the parser reports the start of the scalar that precedes the tab.
         self.to_absolute(match error.kind() {
+            // The parser reports the start of the scalar that precedes the tab.
             ErrorKind::TabInPlainScalar => indentation_tab_after(self.text, reported.line).unwrap_or(reported),
-            ErrorKind::TabAtBlockScalarStart => SourceSpan { line: reported.line + 1, column: 1, width: 1 },
             _ => reported,
         })
     }
@@ -265,7 +264,10 @@ fn options() -> Options {
         max_depth: MAX_DEPTH, max_events: unlimited, max_nodes: unlimited, max_documents: unlimited, max_total_scalar_bytes: unlimited,
         enforce_alias_anchor_ratio: false,
     };
-    serde_saphyr::options! { budget: budget, with_snippet: false }
+    // Existing files may quote their numbers and booleans.
+    serde_saphyr::options! {
+        budget: budget, with_snippet: false, coerce_quoted_scalars: true, reject_tagged_field_names: false,
+    }
 }
 
 /// Formats a deserialization error for the file's author.
@@ -335,6 +337,13 @@ mod tests {
     #[case(utf16("a: ü\n", u16::to_be_bytes))]
     fn decodes_utf8_and_utf16(#[case] bytes: Vec<u8>) {
         assert_eq!(decode(bytes), Ok("a: ü\n".to_owned()));
+    }
+
+    #[test]
+    fn a_number_or_a_boolean_may_be_quoted() {
+        let document = documents("['3', \"true\"]")[0];
+
+        assert_eq!(document.read::<(u32, bool)>().ok(), Some((3, true)));
     }
 
     #[test]

@@ -17,9 +17,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("render", &["core"]),
     ("source", &["core", "http_client"]),
     // Shares the diagnostics of `source`.
-    ("manifest", &["core", "source"]),
-    ("repository", &["core", "manifest", "source", "program"]),
-    ("cluster", &["core", "crypto", "http_client", "program"]),
+    ("manifest", &["core", "source", "yaml"]),
+    ("repository", &["core", "manifest", "source", "program", "yaml"]),
+    ("cluster", &["core", "crypto", "http_client", "program", "yaml"]),
     // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
     ("metrics", &["core", "cluster", "crypto", "http_client", "program"]),
@@ -27,6 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("http_client", &["crypto"]),
     ("crypto", &[]),
     ("program", &[]),
+    ("yaml", &[]),
     ("engine", &["core", "cluster", "store", "metrics", "hook", "clock"]),
     // Shares no code with the product, so that it cannot share its mistakes.
     ("sandbox", &[]),

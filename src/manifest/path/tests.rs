@@ -121,3 +121,24 @@ fn a_long_comment_does_not_hide_a_document() {
         text.replace('1', "250m")
     );
 }
+
+#[rstest]
+#[case::largest_integer("18446744073709551615", serde_json::json!(u64::MAX))]
+#[case::larger_integer("32000000000000000000", serde_json::json!(3.2e19))]
+#[case::negative("-32000000000000000000", serde_json::json!(-3.2e19))]
+#[case::long_hexadecimal("0x1ffffffffffffffff", "0x1ffffffffffffffff".into())]
+#[case::commit_like_a_float("12e4567", "12e4567".into())]
+fn a_huge_number_does_not_hide_its_document(#[case] scalar: &str, #[case] value: Json) {
+    let text = format!("name: é\nfirst: {scalar}\nothers: [{scalar}, &x {scalar}, *x]\n");
+
+    let expected = serde_json::json!({"name": "é", "first": value, "others": [value, value, value]});
+    assert_eq!(json_documents(&text), [expected]);
+}
+
+#[rstest]
+#[case::unclosed("a: [32000000000000000000\n")]
+#[case::unknown_alias("a: 32000000000000000000\nb: *x\n")]
+#[case::repeated_key("32000000000000000000: 1\n32000000000000000000: 2\n")]
+fn a_huge_number_does_not_excuse_another_error(#[case] text: &str) {
+    assert!(!is_unambiguous(text));
+}

@@ -27,7 +27,7 @@ impl LiveSource {
         let Some(release) = &self.release else { return last_applied(live) };
 
         let documents = string(&release["installed"]["manifest"]).split("\n---");
-        let mut objects = documents.filter_map(|document| serde_saphyr::from_str::<Value>(document).ok());
+        let mut objects = documents.filter_map(|document| crate::yaml::to_json(document, &serde_saphyr::options! {}));
         objects.find(|object| object["kind"] == live["kind"] && json::name(object) == json::name(live))
     }
 }

@@ -354,10 +354,10 @@ fn invalid_workloads_are_rejected_with_a_hint() {
       |                          ^^^^^^^^^^^^
     "#);
     assert_snapshot!(show_edited("  workload: {apiVersion: apps/v1, kind: Deployment, name: web}\n", ""), @r"
-    web.yaml:9:3: workload is missing here
+    web.yaml:5:3: workload is missing here
       |
-    9 |   policy:
-      |   ^^^^^^
+    5 |   containers:
+      |   ^
     ");
     assert_snapshot!(show_edited("containers:\n  - name: app", "containers:\n  - nam: app"), @r#"
     web.yaml:7:5: unknown field "nam"; did you mean "name"?

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::cluster::client::error::ConnectError;
+use crate::yaml::with_huge_number_rewritten;
 
 /// What the pipes of this process have delivered, because each can be read only once.
 static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -52,22 +53,17 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<Option<T>>, C
 fn parse<T: DeserializeOwned>(mut bytes: Vec<u8>) -> Result<Vec<Option<T>>, serde_saphyr::Error> {
     loop {
         // The user's own file needs no size limit.
-        let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins, budget: None };
+        let options = serde_saphyr::options! {
+            duplicate_keys: DuplicateKeyPolicy::LastWins, budget: None, coerce_quoted_scalars: true,
+        };
         let mut documents =
             serde_saphyr::read_with_options(&mut bytes.as_slice(), options).collect::<Vec<_>>().into_iter();
         match documents.next().transpose() {
             Ok(first) => return Ok(std::iter::once(first).chain(documents.map(Result::ok)).collect()),
-            Err(error) => bytes = with_number_quoted(&bytes, &error).ok_or(error)?,
+            Err(error) => {
+                let rewritten = str::from_utf8(&bytes).ok().and_then(|text| with_huge_number_rewritten(text, &error));
+                bytes = rewritten.ok_or(error)?.into_bytes();
+            }
         }
     }
-}
-
-/// kubectl writes a name such as the commit `12e4567` without quotes, because it is too large for a number. The parser
-/// has no option to keep such text.
-fn with_number_quoted(bytes: &[u8], error: &serde_saphyr::Error) -> Option<Vec<u8>> {
-    let serde_saphyr::Error::NonFiniteFloat { value, location } = error.without_snippet() else { return None };
-    let text = std::str::from_utf8(bytes).ok()?;
-    let (start, _) = text.char_indices().nth(usize::try_from(location.span().offset()).ok()?)?;
-    let rest = text[start..].strip_prefix(value.as_str())?;
-    Some(format!("{}'{value}'{rest}", &text[..start]).into_bytes())
 }
