@@ -45,7 +45,7 @@ pub(crate) struct HeldLease {
 #[derive(Debug, thiserror::Error)]
 pub enum LeaseError {
     /// The holder was observed to be alive.
-    #[error("{workload} is locked by {}{}", format_holder(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
+    #[error("{workload} is locked by {}{}", format_holder(holder), since.as_ref().map_or_default(|s| format!(" since {s}")))]
     Held { workload: WorkloadRef, holder: String, since: Option<String> },
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -295,6 +295,7 @@ mod tests {
         }
     }
 
+    #[expect(clippy::unused_async_trait_impl, reason = "the fake acts when it is polled, like the real store")]
     impl Store for FakeLeaseStore {
         async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
             unreachable!("no record is read")

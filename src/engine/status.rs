@@ -165,8 +165,7 @@ impl<S: Store + Sync> StatusReader<'_, S> {
             let (pods, observed) = (&cache.pods, &cache.workload);
             let outage = cache.outage.clone().or_else(|| record_outage.clone());
             let status = self.build_status(&reference, stored.clone(), pods, observed, outage, &ready_since);
-            ready_since =
-                status.inspection.as_ref().map(|inspection| inspection.ready_since.clone()).unwrap_or_default();
+            ready_since = status.inspection.as_ref().map_or_default(|inspection| inspection.ready_since.clone());
             let workload = cache.known_workload();
             if show(&status, self.clock.now(), workload.as_ref()).is_break() {
                 return Ok(());

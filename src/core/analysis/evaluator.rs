@@ -252,7 +252,7 @@ pub trait Evaluator: Send + Sync {
 pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
     let make = |spec: &EvaluatorSpec| {
         let entry = REGISTRY.iter().find(|(name, _)| *name == spec.name);
-        entry.map(|(_, make)| make(policy, spec)).unwrap_or_default()
+        entry.map_or_default(|(_, make)| make(policy, spec))
     };
     policy.evaluators.iter().flat_map(make).collect()
 }

@@ -58,7 +58,7 @@ pub(crate) fn pod_event(
     // Keep the last responder status after the objects are garbage collected.
     let responders = match (eviction, last) {
         (None, Some(last)) if pod_eviction.is_finished() => last.responders.clone(),
-        (eviction, _) => eviction.map(|eviction| eviction.responders.clone()).unwrap_or_default(),
+        (eviction, _) => eviction.map_or_default(|eviction| eviction.responders.clone()),
     };
     let blocked = pod_eviction.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|rejected| Blocked {
         attempts: rejected.count,

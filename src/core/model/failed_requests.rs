@@ -211,7 +211,7 @@ fn describe(failed: &[FailedRead], shows_contexts: bool) -> Option<String> {
     }
 
     let parts = groups.into_iter().map(|(Group { reason, context, place }, labels)| {
-        let context = context.map(|name| format!(" of context {name}")).unwrap_or_default();
+        let context = context.map_or_default(|name| format!(" of context {name}"));
         format!("{}{place}{context} ({reason})", labels.join(", "))
     });
     parts.reduce(|first, next| format!("{first}; {next}"))

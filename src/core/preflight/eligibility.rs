@@ -255,7 +255,7 @@ fn container_change<'a>(
 fn check_fractional_bytes(pod: &PodView, changes: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
     let mut rounded = ContainerResources::new();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
-        let patch = changes.iter().find(|change| change.name == &**name).map(|change| change.patch).unwrap_or_default();
+        let patch = changes.iter().find(|change| change.name == &**name).map_or_default(|change| change.patch);
         let fractional = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && patch.get(*key).is_none());
         // `desired` was rounded down, so adding one byte rounds up.
         for (key, value) in fractional {

@@ -35,7 +35,7 @@ pub enum PreflightError {
     /// The revision failed on this workload before, and `allow` has not lifted the denial.
     Denied { workload: WorkloadRef, revision: Revision, denial: Box<Denial> },
     /// The branch of `--from git` is stale, or has rejected values.
-    Branch { workload: WorkloadRef, objection: Objection },
+    Branch { workload: WorkloadRef, objection: Box<Objection> },
     /// Every pod is ineligible. `reasons` has one (first pod, number of pods, reason) for each distinct reason.
     NoEligiblePods {
         workload: WorkloadRef,

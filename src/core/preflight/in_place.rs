@@ -168,7 +168,7 @@ mod tests {
     const KRR_MEMORY: &str = "requests.memory=300Mi,limits.memory=300Mi";
 
     fn kept(pods: &[PodView], mut values: ContainerResources, allow_one_way: bool) -> ContainerResources {
-        let pod_level = pods.first().map(|pod| pod.pod_level).unwrap_or_default();
+        let pod_level = pods.first().map_or_default(|pod| pod.pod_level);
         InPlace { pods, pod_level: &pod_level, allow_one_way }.exclude(&mut values);
         values
     }

@@ -37,13 +37,13 @@ impl TemplateChange {
         standing: &Standing,
         target: &ContainerResources,
     ) -> Self {
-        let undone = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        let undone = standing.restored.as_ref().map_or_default(|restored| restored.values.clone());
         let kept: ContainerResources = standing.values().settings().chain(target.settings()).collect();
         let mut values = ContainerResources::new();
         // An injected container is in no template.
         for (name, in_template) in &workload.template {
             let today = in_template.overlaid(&undone.get(name).copied().unwrap_or_default());
-            let changes = kept.get(name).map(|kept| kept.changes_from(&today)).unwrap_or_default();
+            let changes = kept.get(name).map_or_default(|kept| kept.changes_from(&today));
             if !changes.is_empty() {
                 values.insert(name.clone(), changes);
             }

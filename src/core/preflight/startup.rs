@@ -108,7 +108,7 @@ impl TrialContext {
 
     fn exclusive_volume(&self) -> Option<TrialBlocker> {
         let is_shared = |claim: &Value| {
-            let modes = claim["spec"]["accessModes"].as_array().map(Vec::as_slice).unwrap_or_default();
+            let modes = claim["spec"]["accessModes"].as_array().map_or_default(Vec::as_slice);
             modes.contains(&"ReadWriteMany".into()) || modes == ["ReadOnlyMany"]
         };
         if let Some(claim) = self.claims.iter().find(|claim| !is_shared(claim)) {

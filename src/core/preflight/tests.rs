@@ -28,7 +28,7 @@ fn fixture(
 }
 
 fn first_error(preflight: &PreflightReport, spec: &RunSpec) -> String {
-    preflight.errors(spec).first().map(ToString::to_string).unwrap_or_default()
+    preflight.errors(spec).first().map_or_default(ToString::to_string)
 }
 
 #[test]

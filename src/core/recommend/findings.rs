@@ -41,7 +41,7 @@ pub(super) fn take_busy_nodes(
     for (key, patterns) in ResourceKey::REQUESTS.into_iter().zip(patterns) {
         let Some(hot) = patterns.hot_pod.take_if(|hot| Some(hot.usage) > after.get(key)) else { continue };
         let node = pods.iter().find(|pod| *pod.name == hot.name).and_then(|pod| pod.node.as_ref());
-        let place = node.map(|node| format!(" on node {node}")).unwrap_or_default();
+        let place = node.map_or_default(|node| format!(" on node {node}"));
         let [usage, typical] = [hot.usage, hot.typical].map(|usage| display_usage(key, usage));
         risks.push(format!("exceeds its {key}{place}: pod {} uses {usage}, and the typical pod {typical}", hot.name));
     }

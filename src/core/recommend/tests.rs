@@ -157,7 +157,7 @@ impl Fixture {
         PreflightReport {
             plan: plan(workload, pods, target, &spec.policy, self.server_minor),
             record: self.record.clone(),
-            heap_checks: limit.map(|limit| self.heap_checks(limit)).unwrap_or_default(),
+            heap_checks: limit.map_or_default(|limit| self.heap_checks(limit)),
             ..testing::preflight_report(workload.clone(), pods, spec)
         }
     }

@@ -157,7 +157,7 @@ impl CommitFacts<'_> {
             left_out.push(format!("{how}; {ANYWAY}"));
         }
 
-        let rejected = restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        let rejected = restored.as_ref().map_or_default(|restored| restored.values.clone());
         for run in history.standing.validated.keys().filter(|_| !self.is_named) {
             if let Some(how) = history.replaced(*run, &rejected) {
                 standing.validated.remove(run);
@@ -184,7 +184,7 @@ impl CommitFacts<'_> {
             ));
         }
 
-        let old = self.undo.map(Undo::restored_values).unwrap_or_default();
+        let old = self.undo.map_or_default(Undo::restored_values);
         let kept = restrict_to_keys(&standing.values_with(None), git.placed);
         let has_others =
             kept.settings().any(|value| !history.in_git.gives(&value) && !old.has(&value) && !rejected.has(&value));

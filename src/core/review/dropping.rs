@@ -73,7 +73,7 @@ impl BranchFacts<'_> {
         let is_restored =
             self.standing.all_restored().is_some_and(|restored| new.is_some() && restored.values.amount(slot) == new);
         let timeline = self.standing.timelines.iter().find(|timeline| timeline.slot == *slot);
-        let cuts = timeline.zip(old).map(|(timeline, amount)| timeline.cuts_to(amount)).unwrap_or_default();
+        let cuts = timeline.zip(old).map_or_default(|(timeline, amount)| timeline.cuts_to(amount));
         is_restored || cuts.iter().any(|cut| is_unwell || Direction::of(slot.key, cut.old, new) != Direction::Cut)
     }
 }

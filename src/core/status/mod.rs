@@ -226,7 +226,7 @@ pub fn status(
         let observed = Observed { workload, record: &record, holder: &holder, reports: &reports, server_minor, now };
         CurrentState::of(observed, observation.pods.values())
     });
-    let next = state.as_ref().map(|state| state.next_step(&remedy::RemedyFacts::default())).unwrap_or_default();
+    let next = state.as_ref().map_or_default(|state| state.next_step(&remedy::RemedyFacts::default()));
     let remedy = state.as_ref().and_then(|state| state.remedy(&remedy::RemedyFacts::default()));
     let (standing, final_check, troubles) = match state {
         Some(state) => (state.standing, state.check, state.troubles),
@@ -335,13 +335,13 @@ fn displayed_keys(
     template: &ContainerResources,
     observation: &Observation<'_>,
 ) -> Vec<(String, ResourceKey)> {
-    let target = record.run.as_ref().map(|run| run.started.target.clone()).unwrap_or_default();
+    let target = record.run.as_ref().map_or_default(|run| run.started.target.clone());
     let recommended =
         target.iter().flat_map(|(name, resources)| resources.present().map(|(key, _)| (name.clone(), key)));
     let mut keys = recommended.collect::<BTreeSet<_>>();
     let template_only = NewPodSources { template, policy: &ContainerResources::new() };
     keys.extend(standing.pod_only.all.settings().map(|value| (value.slot.container, value.slot.key)));
-    let current = observation.workload.view().map(WorkloadView::current_template).unwrap_or_default();
+    let current = observation.workload.view().map_or_default(WorkloadView::current_template);
 
     for pod in observation.pods.values() {
         for (name, container) in &pod.containers {

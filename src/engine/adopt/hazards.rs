@@ -42,7 +42,7 @@ impl PreflightRunner<'_> {
     async fn hazards_of(&self, subject: Subject<'_>, standing: &Standing, is_deploy: bool) -> AdoptionHazards {
         let Subject { workload, record, .. } = subject;
         let replicas = subject.replicas();
-        let restored = standing.restored.as_ref().map(|restored| restored.values.clone()).unwrap_or_default();
+        let restored = standing.restored.as_ref().map_or_default(|restored| restored.values.clone());
         let mut values = standing.values();
         values.retain(|name, _| workload.template.contains_key(name));
         let write = Write::new(&values, [], std::slice::from_ref(&workload.template));

@@ -26,6 +26,7 @@ impl FakeRecordStore {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "the fake acts when it is polled, like the real store")]
 impl Store for FakeRecordStore {
     async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
         let (record, writes) = self.0.lock().unwrap().clone();

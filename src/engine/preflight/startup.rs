@@ -78,7 +78,7 @@ impl PreflightRunner<'_> {
             startup_warning: startup::warning(mode, workload, values, pods).and_then(|warning| {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
-            overruled: branch.map(|branch| branch.overruled(&standing.timelines)).unwrap_or_default(),
+            overruled: branch.map_or_default(|branch| branch.overruled(&standing.timelines)),
             rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
             crash_looping: restarting_containers(&runs, owned.clone(), now, JUST_NOW),
             restarting: restarting_containers(&runs, owned, now, RECENT),

@@ -123,7 +123,7 @@ impl<'a> SeriesIndex<'a> {
 
     /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
     pub(crate) fn of_container(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
-        let candidates = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
+        let candidates = self.by_container.get(&(&*pod.name, container)).map_or_default(Vec::as_slice);
         let own = candidates.iter().filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0));
         ContainerSeries { series: own.copied().collect() }
     }

@@ -211,7 +211,7 @@ impl AnalysisState {
         {
             let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
             if now < retry {
-                let message = worst.map(|(_, reason)| reason.to_string()).unwrap_or_default();
+                let message = worst.map_or_default(|(_, reason)| reason.to_string());
                 let why = AnalysisWait::Retry { errors: self.errors, message };
                 return AnalysisAction::Wait { until: Some(retry), why };
             }

@@ -23,7 +23,7 @@ fn loads(canary: Load, control: Option<Load>) -> QueryResult {
     let series = |pod, (cores, waiting): Load| {
         std::iter::once(seconds(USAGE, pod, cores)).chain(waiting.map(|share| seconds(WAITING, pod, share))).collect()
     };
-    query_result([series("canary", canary), control.map(|load| series("control", load)).unwrap_or_default()])
+    query_result([series("canary", canary), control.map_or_default(|load| series("control", load))])
 }
 
 /// The verdict's name. Before the run, every pod had the load `before`.

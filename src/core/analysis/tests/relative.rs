@@ -12,7 +12,7 @@ const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Ave
 /// The `cpu-throttling` verdict. `current` and `baseline` are each `[canary states, control states]`.
 fn judge(rule: AggregationRule, current: [&[SampleState]; 2], baseline: Option<[&[SampleState]; 2]>) -> Verdict {
     let samples = |[canaries, controls]: [&[SampleState]; 2]| [canary(canaries), control(controls)].concat();
-    let (current, baseline) = (samples(current), baseline.map(samples).unwrap_or_default());
+    let (current, baseline) = (samples(current), baseline.map_or_default(samples));
     verdict(rule, &rules(), ComparisonSamples { current: &current, baseline: &baseline })
 }
 

@@ -126,7 +126,7 @@ impl WorkloadUsage {
     }
 
     pub fn summary(&self, container: &str) -> UsageSummary {
-        self.containers.get(container).map(|usage| usage.summary).unwrap_or_default()
+        self.containers.get(container).map_or_default(|usage| usage.summary)
     }
 
     /// The patterns of a container's CPU and memory usage. The CPU peak of a start has its own note, and is left out.

@@ -134,7 +134,7 @@ impl<'a> Reading<'a> {
 
 fn merged(instances: &Instances) -> Cow<'_, Track> {
     let mut tracks = instances.values();
-    let mut merged = tracks.next().map(Cow::Borrowed).unwrap_or_default();
+    let mut merged = tracks.next().map_or_default(Cow::Borrowed);
     for track in tracks {
         merged.to_mut().merge(track);
     }

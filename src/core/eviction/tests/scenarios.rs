@@ -62,7 +62,7 @@ fn responders_run_in_order_with_the_evictor_last() {
     harness.settle();
     assert_eq!(harness.summary(), "DAI AwaitingEviction");
     assert_eq!(harness.eviction().unwrap().responder(B).unwrap().started_at, Some(harness.now));
-    assert!(harness.attempt_times.is_empty());
+    assert_eq!(harness.attempt_times, [] as [jiff::Timestamp; 0]);
     harness.report_completion(B);
     harness.settle();
     assert_eq!((harness.summary().as_str(), harness.attempt_times.len()), ("DDA AwaitingEviction", 1));

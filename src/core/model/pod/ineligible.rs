@@ -338,7 +338,7 @@ impl fmt::Display for PodWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Hpa { by, key, container, shift, .. } => {
-                let scope = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
+                let scope = container.as_ref().map_or_default(|name| format!(" of container {name:?}"));
                 let (before, after) = key.display_pair(shift.before, shift.after);
                 write!(
                     f,

@@ -91,7 +91,7 @@ pub(crate) fn unhealthy_containers(
                 "restarted {}, {} expected{}",
                 times(new_restarts),
                 if allowed == 0 { "none".to_owned() } else { allowed.to_string() },
-                termination.map(termination_suffix).unwrap_or_default()
+                termination.map_or_default(termination_suffix)
             ));
         }
         if let ContainerState::Waiting { reason } = &container.state

@@ -122,7 +122,7 @@ impl Objection {
         } else if let Self::NotAdmitted { objection, is_on_pods } = self {
             PreflightError::NotAdmitted { workload, objection, is_on_pods }
         } else {
-            PreflightError::Branch { workload, objection: self }
+            PreflightError::Branch { workload, objection: Box::new(self) }
         }
     }
 

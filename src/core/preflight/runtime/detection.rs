@@ -156,8 +156,7 @@ pub(crate) fn configured_heaps(manifest: &Value, maps: &ConfigMaps) -> Vec<(Stri
 fn container_heaps(container: &Value, maps: &ConfigMaps, start_limit: Option<u64>) -> Vec<Heap> {
     let environment = Environment::of(container, maps, start_limit);
     let mut heaps = heaps(&commands(container, &environment.values), start_limit);
-    let at_other_limit =
-        start_limit.map(|limit| heaps_at(container, maps, limit.saturating_mul(2))).unwrap_or_default();
+    let at_other_limit = start_limit.map_or_default(|limit| heaps_at(container, maps, limit.saturating_mul(2)));
     for heap in heaps.iter_mut().filter(|heap| matches!(heap.max, MaxHeap::Bytes(_)) && !heap.is_default()) {
         heap.origin = Origin::of(heap, container, maps, &environment, &at_other_limit);
     }

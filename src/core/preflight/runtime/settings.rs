@@ -178,7 +178,7 @@ pub(super) fn loose_words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn options_in(values: &Variables, variable: &'static str) -> Vec<RuntimeOption<'static>> {
-    let options = values.get(variable).map(|text| split(text)).unwrap_or_default();
+    let options = values.get(variable).map_or_default(|text| split(text));
     options.into_iter().map(|option| (option, Some(variable))).collect()
 }
 

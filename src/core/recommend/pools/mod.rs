@@ -90,7 +90,7 @@ pub(crate) struct NodeBound {
 impl PodChanges {
     /// Adds the pods of a candidate, with the values that the output has for it.
     pub(crate) fn add_recommendation(&mut self, candidate: &Candidate, workload: &WorkloadRecommendation) {
-        let values = workload.for_file().map(|file| file.containers().clone()).unwrap_or_default();
+        let values = workload.for_file().map_or_default(|file| file.containers().clone());
         for pod in candidate.pods() {
             let delta =
                 RequestsDelta::between(requests_with(pod, &ContainerResources::new()), requests_with(pod, &values));
@@ -101,7 +101,7 @@ impl PodChanges {
     pub(crate) fn add_plan(&mut self, plan: &Plan) {
         for pod in &plan.pods {
             let delta = RequestsDelta::between(pod.effective.before.requests, pod.effective.after.requests);
-            self.0.insert(pod.uid.clone(), pod.to_resize().map(|_| delta).unwrap_or_default());
+            self.0.insert(pod.uid.clone(), pod.to_resize().map_or_default(|_| delta));
         }
     }
 

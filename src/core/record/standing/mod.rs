@@ -389,7 +389,7 @@ impl Standing {
     pub(crate) fn missing_from(&self, template: &ContainerResources) -> ContainerResources {
         let mut missing = self.values();
         for (name, values) in &mut missing {
-            *values = template.get(name).map(|own| own.lacking(values)).unwrap_or_default();
+            *values = template.get(name).map_or_default(|own| own.lacking(values));
         }
         missing.retain(|_, values| !values.is_empty());
         missing

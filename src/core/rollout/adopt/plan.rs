@@ -122,8 +122,7 @@ pub(crate) fn never_held(snapshot: &WorkloadSnapshot) -> Option<String> {
 
 fn ends_hold(snapshot: &WorkloadSnapshot) -> Option<String> {
     let field = snapshot.hold_field_in_manifest().filter(|_| !snapshot.can_be_prepared())?;
-    let alternative =
-        snapshot.preparation_obstacle().map(|obstacle| format!(". Alternatively, {obstacle}")).unwrap_or_default();
+    let alternative = snapshot.preparation_obstacle().map_or_default(|obstacle| format!(". Alternatively, {obstacle}"));
     Some(format!("has {field} in its manifest, which would end a hold: remove that field first{alternative}"))
 }
 

@@ -207,7 +207,7 @@ fn origin(last: &Run) -> String {
 /// What the rollback of `run` has restored on its pods, unless a release has replaced it. The template usually has it.
 fn restored_by(run: &Run, standing: &Standing, workload: &WorkloadView) -> ContainerResources {
     let restored = standing.all_restored().filter(|restored| restored.run == run.started.run && !run.pods.is_empty());
-    let values = restored.map(|restored| restored.values).unwrap_or_default();
+    let values = restored.map_or_default(|restored| restored.values);
     let is_unreplaced = |Setting { slot, amount }: &Setting| {
         [Some(*amount), run.started.template.given(slot)].contains(&workload.template.given(slot))
     };

@@ -36,7 +36,7 @@ impl<'a> ChangedValues<'a> {
         let has_original = run.pods.values().any(|pod| !pod.is_late);
         let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
         let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
-        Self { run, workload, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
+        Self { run, workload, usual_baseline: usual.map_or_default(|(baseline, _)| baseline) }
     }
 
     /// The values that the run set on the pod.

@@ -261,7 +261,7 @@ impl Rollout {
                 if is_ours {
                     out.warn(hint!["the template is unchanged: ", message]);
                 }
-                self.end_undo(Some(&adoption).filter(|_| is_ours), out);
+                self.end_undo(is_ours.then_some(&adoption), out);
             }
         }
         if let Some(stop) = self.adopting.deferred_stop.take() {
@@ -273,7 +273,7 @@ impl Rollout {
     /// Records the end of the undo. `remaining` is the adoption if its values are still in the template.
     fn end_undo(&mut self, remaining: Option<&Adoption>, out: &mut PendingOutput) {
         let old = remaining.map(|adoption| if adoption.is_undo { &adoption.desired } else { &adoption.previous });
-        let unrestored = old.map(block_values).unwrap_or_default();
+        let unrestored = old.map_or_default(block_values);
         self.record(out, Entry::TemplateRestored { unrestored });
     }
 
@@ -306,7 +306,7 @@ impl Rollout {
                 Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { manifest_deadline: until },
                 Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(self.part_to_undo(adoption)),
                 Some(AdoptionState::InProgress(adoption)) if is_undoing => {
-                    let template = observation.workload.view().map(|view| view.template.clone()).unwrap_or_default();
+                    let template = observation.workload.view().map_or_default(|view| view.template.clone());
                     let undo = adoption.clone().undo_sparing(&self.run.started.kept, &template);
                     if undo != adoption {
                         self.process = ProcessState::Running;

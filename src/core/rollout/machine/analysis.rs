@@ -88,7 +88,7 @@ pub(super) fn advance(
 pub(super) fn baseline_at(run: &Run) -> BaselineAt {
     match &run.started.reference {
         Some(reference) => {
-            BaselineAt { rates: Some(reference.at), totals: Some(run.at).filter(|_| !reference.set_memory_limit) }
+            BaselineAt { rates: Some(reference.at), totals: (!reference.set_memory_limit).then_some(run.at) }
         }
         None if run.superseded_targets.is_empty() => BaselineAt { rates: Some(run.at), totals: Some(run.at) },
         // An older version started the run, or its preflight did not see the superseded run.
@@ -228,14 +228,14 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
 
 fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
-    let failed_at = progress.state.evaluators.get(&evaluator).map(EvaluatorState::harmful_windows).unwrap_or_default();
+    let failed_at = progress.state.evaluators.get(&evaluator).map_or_default(EvaluatorState::harmful_windows);
     let message = match measurement {
         Some(failed) if failed.verdict() == Some(&Verdict::Fail) => failure_message(failed),
         // Without a control group, the shortage is the evidence.
         Some(_) | None => evidence(&progress.state).collect::<Vec<_>>().join("; "),
     };
-    let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
-    let oom_containers = measurement.map(Measurement::oom_containers).unwrap_or_default();
+    let query = measurement.map_or_default(|measurement| measurement.query.clone());
+    let oom_containers = measurement.map_or_default(Measurement::oom_containers);
     Cause::Analysis { evaluator, message, query, seen: failed_at, oom_containers }
 }
 
@@ -326,7 +326,7 @@ pub(super) fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) ->
     let unvalidated = rollout.run.started.reference.iter().flat_map(|reference| reference.unvalidated.iter().flatten());
     let has_unvalidated_value = |view: &PodView| {
         unvalidated.clone().any(|(name, values)| {
-            let desired = view.containers.get(name.as_str()).map(|container| container.desired).unwrap_or_default();
+            let desired = view.containers.get(name.as_str()).map_or_default(|container| container.desired);
             values.present().any(|(key, value)| desired.get(key) == Some(value))
         })
     };

@@ -207,15 +207,14 @@ impl Rollout {
         }
 
         let workload = observation.workload.view();
-        let write = workload.map(|workload| self.write_at(checkpoint, workload, observation)).unwrap_or_default();
+        let write = workload.map_or_default(|workload| self.write_at(checkpoint, workload, observation));
         let Some(readings) = self.guard.as_mut().and_then(|guard| guard.take_readings(checkpoint, &write, now, out))
         else {
             return Progress::Waiting;
         };
 
         let path = self.path_at(checkpoint);
-        let found =
-            workload.map(|workload| self.find_hazards(&write, workload, &readings, observation)).unwrap_or_default();
+        let found = workload.map_or_default(|workload| self.find_hazards(&write, workload, &readings, observation));
         let progress = self.respond(&found, path, observation, out);
         if checkpoint == Checkpoint::Undo {
             return self.keep_values(&found, write, observation, out);

@@ -94,7 +94,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         old_values,
         template_restored: rollout.adopting.is_restored,
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
-        restored_persistence: restored_policy.map(|policy| policy.request.target.clone()).unwrap_or_default(),
+        restored_persistence: restored_policy.map_or_default(|policy| policy.request.target.clone()),
         preempted: rollout.run.preempted.clone(),
         oom_kills: rollout.kills_to_report(),
         final_check: None,
@@ -303,7 +303,7 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod
     let observed = rollout.pods.get(uid).and_then(TrackedRunPod::state_and_message);
     let (state, message) = match recorded.disposition {
         PodDisposition::Foreign if !matches!(observed, Some((PodState::Gone, _))) => {
-            (PodState::Foreign, observed.map(|(_, message)| message).unwrap_or_default())
+            (PodState::Foreign, observed.map_or_default(|(_, message)| message))
         }
         // NotRestored and Gone take precedence over Skipped.
         PodDisposition::Skipped if !matches!(observed, Some((PodState::NotRestored | PodState::Gone, _))) => {

@@ -133,17 +133,17 @@ impl Undo {
 
     /// The values of such a change.
     pub(crate) fn withdrawn_values(&self) -> ContainerResources {
-        self.change.as_ref().filter(|_| self.may_be_in_git()).map(Change::new_values).unwrap_or_default()
+        self.change.as_ref().filter(|_| self.may_be_in_git()).map_or_default(Change::new_values)
     }
 
     /// The amounts to which the last change has been rolled back.
     pub(crate) fn restored_values(&self) -> ContainerResources {
-        self.change.as_ref().filter(|change| change.is_undone()).map(Change::old_values).unwrap_or_default()
+        self.change.as_ref().filter(|change| change.is_undone()).map_or_default(Change::old_values)
     }
 
     /// What the last change has added beside the values that its rollback restores.
     pub(crate) fn unremovable_values(&self) -> ContainerResources {
-        let added = self.change.as_ref().map(Change::added_values).unwrap_or_default();
+        let added = self.change.as_ref().map_or_default(Change::added_values);
         added.settings().filter(|value| self.current.has(value)).collect()
     }
 
@@ -156,7 +156,7 @@ impl Undo {
         }
 
         let change = self.change.as_ref().filter(|_| self.can_roll_back() && !cuts.is_empty());
-        let old = change.map(Change::old_values).unwrap_or_default();
+        let old = change.map_or_default(Change::old_values);
         let restores_all = cuts.iter().all(|cut| cut.old.is_some() && old.amount(&cut.slot) >= cut.old);
 
         if restores_all && change.is_some_and(|change| lowered(&old, [&change.new_values()]).is_empty()) {
@@ -267,8 +267,8 @@ impl<'a> Situation<'a> {
         }
 
         let undone = self.changes().by_run.as_ref().filter(|change| change.is_undone());
-        let restorable = within_limits(undone.map(Change::old_values).unwrap_or_default(), &self.workload.template);
-        let values = restrict_to_keys(&undone.map(Change::new_values).unwrap_or_default(), &restorable);
+        let restorable = within_limits(undone.map_or_default(Change::old_values), &self.workload.template);
+        let values = restrict_to_keys(&undone.map_or_default(Change::new_values), &restorable);
         // The undo has left such an increase in the template, so new pods are meant to have it.
         let is_kept =
             |value: &Setting| self.workload.template.is_return_from_cut(restorable.amount(&value.slot), value);

@@ -73,7 +73,7 @@ fn without_a_change_to_roll_back_an_older_cut_is_named(#[case] events: &str, #[c
 }
 
 fn restoring_flags(undo: &Undo) -> Vec<String> {
-    let restored = undo.change.as_ref().map(Change::old_values).unwrap_or_default();
+    let restored = undo.change.as_ref().map_or_default(Change::old_values);
     let commands = undo.decreases_beside(&restored).into_iter().filter_map(|decrease| decrease.restore);
     commands.map(|command| command.flags).collect()
 }

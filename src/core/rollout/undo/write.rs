@@ -84,7 +84,7 @@ fn on_pods(
 fn in_effect(pod: &PodView, old: &ContainerResources) -> ContainerResources {
     let mut current = pod.desired_of(old.keys());
     for (name, values) in &mut current {
-        let applied = pod.containers.get(name.as_str()).map(applied_resources).unwrap_or_default();
+        let applied = pod.containers.get(name.as_str()).map_or_default(applied_resources);
         *values = values.overlaid(&applied.without_zero_limits().combine(values, u64::min));
     }
     current

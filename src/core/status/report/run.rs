@@ -223,7 +223,7 @@ impl RunReport {
         gaps.extend(pod_gaps(&pods, status, final_check.as_ref()));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
         let validated = detailed.filter(|_| status.has_succeeded());
-        let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
+        let unhealthy = validated.and(final_check.as_ref()).map_or_default(|check| check.crashed().to_vec());
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
         let undo = rollback_option(status, later, inputs, final_check.as_ref(), now);
         let (effect, counted_from) =
@@ -240,7 +240,7 @@ impl RunReport {
             follow_up: None,
             usage_charts: Vec::new(),
             gaps,
-            next: detailed.map(|_| inputs.next.clone()).unwrap_or_default(),
+            next: detailed.map_or_default(|_| inputs.next.clone()),
             new_pods: validated
                 .filter(|_| !is_unhealthy)
                 .map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),

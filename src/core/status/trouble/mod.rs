@@ -198,7 +198,7 @@ impl Subject<'_> {
     /// The worst first: what keeps pods down now, then what they have recovered from or may run into.
     pub(crate) fn troubles(&self, record: &Record, cuts: &[Cut]) -> Vec<Trouble> {
         let mut troubles = self.of_pods(&record.summaries(self.now), cuts);
-        troubles.extend(self.workload.map(|workload| self.of_owner(workload)).unwrap_or_default());
+        troubles.extend(self.workload.map_or_default(|workload| self.of_owner(workload)));
         // A run reports its own resizes.
         troubles
             .retain(|trouble| record.active().is_none() || !matches!(trouble.kind, TroubleKind::ResizeStalled { .. }));

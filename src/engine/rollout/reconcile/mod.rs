@@ -381,7 +381,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             responses,
             outage: self.outage().cloned(),
             budget: self.pdb_cache.current(),
-            preempted: self.preemptions.as_ref().map(PreemptionTracker::pods).unwrap_or_default(),
+            preempted: self.preemptions.as_ref().map_or_default(PreemptionTracker::pods),
             other_runs_in_flight: other_runs.unwrap_or_default(),
             stop: self.shutdown.reason(),
             ..Observation::new(self.runner.clock.now(), &self.cache.pods, &self.cache.workload)

@@ -50,7 +50,7 @@ pub enum RunError {
     /// The workload `with`, which shares its pods with `workload`, has an unfinished run.
     RelatedRunActive {
         workload: WorkloadRef,
-        with: WorkloadRef,
+        with: Box<WorkloadRef>,
         run: u32,
         by: String,
     },
@@ -241,7 +241,6 @@ impl<S: Store + Sync> Runner<'_, S> {
         Ok(Begun { journal, run, listing, is_resumed: resumed })
     }
 
-    #[expect(clippy::result_large_err, reason = "called once or twice for each run")]
     fn first_entries(&self, request: &RunRequest, record: &Record) -> Result<Vec<Entry>, RunError> {
         let entries =
             request.intent.first_entries(record, &request.workload.reference, &self.process.operator, self.clock.now());
@@ -334,7 +333,7 @@ impl<S: Store + Sync> Runner<'_, S> {
             let conflict = match self.store.read(&subject).await {
                 Ok(stored) => stored.record.active().map(|run| RunError::RelatedRunActive {
                     workload: workload.reference.clone(),
-                    with: subject.workload.clone(),
+                    with: Box::new(subject.workload.clone()),
                     run: run.started.run,
                     by: run.by.clone(),
                 }),

@@ -61,7 +61,7 @@ fn differences(counter: &Track, step_length: i64) -> Track {
 pub(super) fn throttled_share<'a>(reading: &Reading<'a>, lives: &Lives<'_>, step: i64) -> ByPod<'a> {
     let active = estimated_rates(reading, lives, CFS_PERIODS, step);
     map_pods(&estimated_rates(reading, lives, THROTTLED_CFS_PERIODS, step), |pod, throttled| {
-        active.get(pod).map(|active| shares(throttled, active, step)).unwrap_or_default()
+        active.get(pod).map_or_default(|active| shares(throttled, active, step))
     })
 }
 

@@ -27,10 +27,7 @@ fn detected(container: &Value) -> String {
         };
         let qualifier = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
         let setting = if heap.is_default() { "default" } else { heap.setting };
-        format!(
-            "{setting}{}: {max_heap}{qualifier}",
-            heap.variable.map(|name| format!(" in {name}")).unwrap_or_default()
-        )
+        format!("{setting}{}: {max_heap}{qualifier}", heap.variable.map_or_default(|name| format!(" in {name}")))
     });
     heaps.collect::<Vec<_>>().join(", ")
 }

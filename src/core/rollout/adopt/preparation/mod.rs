@@ -76,7 +76,7 @@ pub(super) fn has_values(adoption: &Adoption, pod: &PodView) -> bool {
     let Adoption { desired, previous, .. } = adoption;
     let (old, new) = if adoption.is_undo { (desired, previous) } else { (previous, desired) };
     new.iter().all(|(name, block)| {
-        let before = old.get(name).map(|block| block.values().with_implied_requests()).unwrap_or_default();
+        let before = old.get(name).map_or_default(|block| block.values().with_implied_requests());
         let changes = block.values().with_implied_requests().changes_from(&before);
         pod.containers.get(name).is_some_and(|container| container.desired.gives_all(&changes))
     })

@@ -85,7 +85,7 @@ pub(crate) fn desired_resources(
 ) -> ContainerResources {
     let container_values = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
-        let spec = container.map(|c| c.desired).unwrap_or_default();
+        let spec = container.map_or_default(|c| c.desired);
         let target = || run.started.target.get(name).copied().unwrap_or_default();
         let resources = match goal {
             PodGoal::Unchanged => spec,
@@ -97,7 +97,7 @@ pub(crate) fn desired_resources(
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
-                let mut applied = container.map(resize::applied_resources).unwrap_or_default();
+                let mut applied = container.map_or_default(resize::applied_resources);
                 for key in ResourceKey::ALL {
                     // A value that is neither the baseline nor a target is the spec value, rounded by the kubelet.
                     if !is_baseline_or_target(run, (name, baseline), key, applied.get(key)) {

@@ -335,7 +335,7 @@ impl TrackedRunPod {
 
     /// The error of its last patch, as the end of a sentence.
     pub(crate) fn patch_error_suffix(&self) -> String {
-        self.patch_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default()
+        self.patch_error.as_ref().map_or_default(|error| format!(": {error}"))
     }
 
     /// Handles the response to its patch. The next reconcile evaluates the result.
