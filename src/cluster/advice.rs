@@ -37,7 +37,7 @@ impl KubeCluster {
 
         let mut values = values.clone();
         values.retain(|name, _| workload.template.contains_key(name));
-        let keys = release.map(|release| release.keys(&workload.reference, &values)).unwrap_or_default();
+        let keys = release.map_or_default(|release| release.keys(&workload.reference, &values));
         (!values.is_empty()).then(|| chart_keys::upgrade(deployer, &values, &keys))
     }
 

@@ -140,7 +140,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     // The policies can be shown to a role that may not read the pods.
     let status = Box::pin(session.status_reader().get(&workload)).await;
     let view = PersistView {
-        next: status.map(|status| status.next).unwrap_or_default(),
+        next: status.map_or_default(|status| status.next),
         flags: &session.connection_flags,
         workload: &reference,
         record: &record,

@@ -110,7 +110,7 @@ async fn read_pools(preview: &Preview<'_>, clusters: &Clusters) -> Option<Pools>
         };
 
         let context = session.connection.context.as_deref().filter(|_| clusters.sessions.len() > 1);
-        let prefix = context.map(|context| format!("{context}/")).unwrap_or_default();
+        let prefix = context.map_or_default(|context| format!("{context}/"));
         for pool in placements.pools(&changes) {
             pools.push(Pool { name: format!("{prefix}{}", pool.name), ..pool });
         }

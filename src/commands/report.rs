@@ -173,7 +173,7 @@ async fn all_release_reports(
 
 /// The workload that the record's last run was for.
 fn owner_of(reference: &WorkloadRef, record: &Record) -> RecordOwner {
-    let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
+    let uid = record.run.as_ref().map_or_default(|run| run.started.workload_uid.clone());
     RecordOwner { workload: reference.clone(), uid }
 }
 
@@ -272,7 +272,7 @@ async fn next_step(
 ) -> Next {
     let LiveWorkload::Present { workload, pods } = live else {
         let run = record.run.as_ref().filter(|_| *live != LiveWorkload::Gone);
-        return run.map(|run| Next::of_record(reference, run, holder)).unwrap_or_default();
+        return run.map_or_default(|run| Next::of_record(reference, run, holder));
     };
 
     let now = session.clock.now();

@@ -70,7 +70,7 @@ impl TemplateLayout {
         }
         let spec = workload.node.get("spec").and_then(|spec| spec.get("template")?.get("spec"));
         let names = |list| {
-            let items = spec.and_then(|spec| spec.get(list)).map(Node::items).unwrap_or_default();
+            let items = spec.and_then(|spec| spec.get(list)).map_or_default(Node::items);
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
@@ -154,7 +154,7 @@ impl Export<'_> {
         let Some(template) = self.template else {
             return if list == "containers" { recommended.keys().map(entry).collect() } else { Vec::new() };
         };
-        let order = template.names_by_list.get(list).map(Vec::as_slice).unwrap_or_default();
+        let order = template.names_by_list.get(list).map_or_default(Vec::as_slice);
         let is_recommended = |name: &String| template.recommended.get(name).is_some_and(|layout| layout.list == list);
         let end = order.iter().rposition(is_recommended).map_or(0, |at| at + 1);
         order[..end]

@@ -270,7 +270,7 @@ pub(super) fn checked_resources(container: &ContainerNode<'_>, values: &Resource
 pub(crate) fn request_above_limit_message(container: &str, before: &Resources, values: &Resources) -> Option<String> {
     let after = before.overlaid(values);
     let (request, limit) = after.request_above_limit()?;
-    let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();
+    let show = |key: ResourceKey| after.get(key).map_or_default(|value| key.exact(value));
     let (name, request_value, limit_value) = (quote(container), show(request), show(limit));
     Some(format!(
         "container {name}: {request} {request_value} would exceed {limit} {limit_value}; set both in the recommendation"

@@ -53,7 +53,7 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
     let documents = parse(text)?;
     let Some(root) = documents.first().map(|document| &document.root) else { return Ok(Kustomization::default()) };
     let field = |name| root.get(name).and_then(Node::text).map(str::to_owned);
-    let items = |name| root.get(name).map(Node::items).unwrap_or_default().iter();
+    let items = |name| root.get(name).map_or_default(Node::items).iter();
     let list = |name| items(name).filter_map(Node::text).map(str::to_owned);
     Ok(Kustomization {
         resources: list("resources").chain(list("bases")).collect(),

@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn what_the_base_has_and_other_settings_stay() {
         let is_wanted = |value: &str| value == "20m";
-        assert!(candidates("cpu: 20m\n", "cpu: 40m\n", &is_wanted).is_empty());
+        assert_eq!(candidates("cpu: 20m\n", "cpu: 40m\n", &is_wanted), [] as [String; 0]);
         assert_eq!(candidates("web:\n  hosts: [a]\n  cpu: 20m\n", "", &is_wanted), ["web:\n  hosts: [a]\n"]);
         assert_eq!(candidates("web:\n  debug: true\n  cpu: 20m\n", "", &is_wanted), ["web:\n  debug: true\n"]);
     }

@@ -61,7 +61,7 @@ impl<'a> WorkloadIndex<'a> {
 
     /// The manifests with the kind and name of `workload`, in any namespace.
     pub(crate) fn named(&self, workload: &WorkloadRef) -> &[WorkloadNode<'a>] {
-        self.0.get(&(workload.kind, workload.name.clone())).map(Vec::as_slice).unwrap_or_default()
+        self.0.get(&(workload.kind, workload.name.clone())).map_or_default(Vec::as_slice)
     }
 
     /// The manifest in the workload's namespace, or else the first that may be the workload's.
@@ -78,7 +78,7 @@ fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
     // A `v1` `List`, or a typed list such as an `apps/v1` `DeploymentList`.
     let is_list = ["v1", WorkloadKind::APPS_API_VERSION].contains(&api_version) && kind.ends_with("List");
     if is_list || is_resource_list(node) {
-        for item in node.get("items").map(Node::items).unwrap_or_default() {
+        for item in node.get("items").map_or_default(Node::items) {
             collect(item, workloads);
         }
     }
@@ -105,7 +105,7 @@ pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<Containe
     }
     let mut containers = Vec::new();
     for list in ["containers", "initContainers"] {
-        for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
+        for (index, item) in field(node, list)?.map_or_default(Node::items).iter().enumerate() {
             // `get`, not `field`: a merge key or alias in a container that is not edited must not fail the lookup.
             let Some(name) = item.get("name").and_then(Node::text) else { continue };
             if list == "containers" || item.get("restartPolicy").and_then(Node::text) == Some("Always") {

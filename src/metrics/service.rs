@@ -30,7 +30,7 @@ impl InClusterTransport {
         let response = match self.source.via {
             ServiceTransport::Proxy => {
                 let scheme = if *https { "https:" } else { "" };
-                let port = port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
+                let port = port.as_ref().map_or_default(|port| format!(":{port}"));
                 let proxy = format!("/api/v1/namespaces/{namespace}/services/{scheme}{name}{port}/proxy");
                 self.client.through_proxy(http_request(&query, &proxy, &self.source)?).await
             }

@@ -60,7 +60,7 @@ pub(super) fn expire(command: &str, rejected: &str) {
 }
 
 pub(super) fn secrets(command: &str) -> Vec<String> {
-    tokens().get(command).map(|tokens| tokens.printed.clone()).unwrap_or_default()
+    tokens().get(command).map_or_default(|tokens| tokens.printed.clone())
 }
 
 /// An error has neither the command nor its output, because each may contain a secret.

@@ -34,7 +34,7 @@ impl ContainerCells {
             cells.push(whole_number(request, self.used.get(request)));
             for key in [request, limit] {
                 cells.push(whole_number(key, self.current.get(key)));
-                cells.extend(self.new.map(|new| new.get(key).map(|amount| exact(key, amount)).unwrap_or_default()));
+                cells.extend(self.new.map(|new| new.get(key).map_or_default(|amount| exact(key, amount))));
             }
         }
         cells
@@ -43,7 +43,7 @@ impl ContainerCells {
 
 /// Decimals would be read in another way in another language.
 fn whole_number(key: ResourceKey, amount: Option<u64>) -> String {
-    amount.map(|amount| amount.div_ceil(unit(key)).to_string()).unwrap_or_default()
+    amount.map_or_default(|amount| amount.div_ceil(unit(key)).to_string())
 }
 
 /// A new amount is read again, so the rare one that no plain number can express is a quantity.

@@ -83,7 +83,7 @@ impl Repository {
             .is_some_and(|edit| !edit.shared_with.is_empty() && !lowered(desired, [&edit.current]).is_empty());
         let release_files = helmfile_values_files(sought, snapshot, naming, error);
         let unmatched_entries =
-            question.as_ref().map(|question| unmatched_entries(subject, snapshot, question)).unwrap_or_default();
+            question.as_ref().map_or_default(|question| unmatched_entries(subject, snapshot, question));
         Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries }
     }
 }

@@ -214,7 +214,7 @@ impl Repository {
         for request in requests {
             let placement =
                 self.search_ahead(request, options, Snapshot { edits: &edits, ..self.snapshot() }, forecast);
-            edits.extend(placement.map(|placement| placement.files).unwrap_or_default());
+            edits.extend(placement.map_or_default(|placement| placement.files));
             on_done();
         }
         edits

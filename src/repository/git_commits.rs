@@ -152,8 +152,9 @@ impl Git {
         let listed = self.query("diff", &options).await?;
         // Each change is `:OLD-MODE NEW-MODE …` and then its path.
         let fields = split_nul(&listed).collect::<Vec<_>>();
-        let is_submodule = |change: &&[&str]| change[0].split(' ').nth(1) == Some("160000");
-        Ok(fields.chunks_exact(2).filter(is_submodule).map(|change| change[1].to_owned()).collect())
+        let (changes, _) = fields.as_chunks();
+        let submodules = changes.iter().filter(|[modes, _]| modes.split(' ').nth(1) == Some("160000"));
+        Ok(submodules.map(|&[_, path]| path.to_owned()).collect())
     }
 
     pub(super) async fn diff_names(&self, arguments: &[&str]) -> Result<BTreeSet<String>, GitError> {

@@ -23,7 +23,7 @@ pub(crate) fn scalar_text(value: &Value) -> String {
 }
 
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 pub(crate) fn name(object: &Value) -> &str {
@@ -67,7 +67,7 @@ pub(crate) fn set(value: &mut Value, path: &[Segment], new: Value) {
             set(&mut value[key], rest, new);
         }
         Some((Segment::Index(index), rest)) => {
-            let mut list = value.as_array_mut().map(std::mem::take).unwrap_or_default();
+            let mut list = value.as_array_mut().map_or_default(std::mem::take);
             list.resize(list.len().max(index + 1), Value::Null);
             set(&mut list[*index], rest, new);
             *value = Value::Array(list);

@@ -150,7 +150,11 @@ impl std::fmt::Debug for Sandbox {
 impl Sandbox {
     /// Starts a cluster with the configured nodes and the namespaces `default` and `kube-system`. Requires a tokio
     /// runtime with timers enabled.
-    #[expect(clippy::unused_async, reason = "signals that a tokio runtime is required")]
+    #[expect(
+        clippy::unused_async,
+        clippy::unused_async_trait_impl,
+        reason = "signals that a tokio runtime is required"
+    )]
     pub async fn start(config: SandboxConfig) -> Self {
         let nodes = config.nodes.clone();
         let shared = Shared::start(config);

@@ -289,7 +289,7 @@ impl RecommendationFile {
         {
             return Err(InputError::at(document.span(policy.referenced), format!("spec.policy: {text}")));
         }
-        let policy = policy.map(|policy| policy.value).unwrap_or_default();
+        let policy = policy.map_or_default(|policy| policy.value);
         let span_of = |error: &RecommendationError| match error {
             RecommendationError::NoContainers(_) | RecommendationError::TooManyContainers { .. } => Some(at_containers),
             RecommendationError::BadName { what: "workload name", .. } => Some(document.span(workload.name.referenced)),

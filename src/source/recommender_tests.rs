@@ -195,7 +195,7 @@ fn an_explicit_namespace_filters_entries() {
 fn strict_applies_only_to_the_selected_namespace(#[case] text: &str) {
     let show_strict = |scope: SourceScope, named: Option<&WorkloadRef>| {
         show_with(
-            &Sources { strict: true, named: named.map(std::slice::from_ref).unwrap_or_default(), ..sources_in(&scope) },
+            &Sources { strict: true, named: named.map_or_default(std::slice::from_ref), ..sources_in(&scope) },
             text,
         )
     };

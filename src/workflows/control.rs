@@ -98,7 +98,7 @@ impl ControlRequest<'_> {
             (None, true) => "no run is unfinished, as far as kapr could read".to_owned(),
             (None, false) => {
                 let selection = &self.args.selection;
-                let of_type = selection.workload.first().map(|types| format!(" of type {types}")).unwrap_or_default();
+                let of_type = selection.workload.first().map_or_default(|types| format!(" of type {types}"));
                 format!("no workload{of_type} has an unfinished run in {}", scope_name(selection, session))
             }
         }

@@ -63,7 +63,7 @@ impl Proposal {
             let workload = parse_with(&[name.to_owned()], namespace, custom.or(Some(WorkloadKind::CronJob))).ok()?;
             let [values, replaced] = [VALUES, REPLACED].map(|name| {
                 let loaded = from_set(&field(name).collect::<Vec<_>>(), workload.clone());
-                loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default()
+                loaded.map_or_default(|loaded| loaded.recommendation.containers().clone())
             });
             let [from, uid] = [FROM, UID].map(|name| field(name).next().unwrap_or_default());
             let file = field(FILE).next().map(|file| unescape(&file));
@@ -84,7 +84,7 @@ impl Proposal {
             }
         }
         let fields = [
-            (FROM, Some(&self.from).filter(|_| !self.values.is_empty())),
+            (FROM, (!self.values.is_empty()).then_some(&self.from)),
             (UID, Some(&self.uid)),
             (FILE, self.file.as_ref()),
         ];

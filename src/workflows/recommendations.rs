@@ -133,7 +133,7 @@ impl SourceArgs {
             |named: &&WorkloadRef| recommendations.iter().all(|loaded| loaded.recommendation.workload != **named);
         let missing = named.iter().find(is_missing);
         if missing.is_some() || recommendations.is_empty() {
-            let named = missing.map(ToString::to_string).unwrap_or_default();
+            let named = missing.map_or_default(ToString::to_string);
             let namespace = missing.map_or(&scope.namespace, |missing| &missing.namespace);
             return Err(CommandError::usage(format!(
                 "no recommendation was found for {named} in namespace {namespace:?}"

@@ -108,7 +108,7 @@ fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
 
 fn from_kubeconfig(select: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
     let loaded = kubeconfig::load(&connect_options_from(std::env::args()), &environment::for_connections());
-    candidates(loaded.map(select).unwrap_or_default().names().map(str::to_owned).collect())
+    candidates(loaded.map_or_default(select).names().map(str::to_owned).collect())
 }
 
 /// Timeout for cluster lookups, during which the shell is blocked.
@@ -137,7 +137,7 @@ fn connect_options_from(line: impl Iterator<Item = String>) -> ConnectOptions {
     let flags = command
         .try_get_matches_from(std::iter::once("kubectl-kapr".to_owned()).chain(args))
         .and_then(|matches| KubeFlags::from_arg_matches(&matches));
-    flags.map(|flags| flags.connect_options()).unwrap_or_default()
+    flags.map_or_default(|flags| flags.connect_options())
 }
 
 /// Keeps only the flags of `command` and their values, because clap stops at the first unknown flag.

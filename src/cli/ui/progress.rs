@@ -81,7 +81,7 @@ async fn logging<T>(message: &str, total: Option<usize>, work: impl Future<Outpu
         }
         if !count.is_finished() {
             let total = count.length().filter(|total| *total > 0);
-            let done = total.map(|total| format!(": {} of {total}", count.position())).unwrap_or_default();
+            let done = total.map_or_default(|total| format!(": {} of {total}", count.position()));
             write_stderr(&format!("{message}{done} ({}s)\n", began.elapsed().as_secs()));
         }
     }

@@ -59,7 +59,7 @@ pub(crate) fn has_said(diagnostic: &Diagnostic) -> bool {
 
 /// Gives the commands of each message the connection flags of the command line.
 fn say_as(severity: Severity, messages: &[impl Into<Hint> + Clone]) {
-    let flags = Scope::current().invocation.get().map(|invocation| invocation.flags.clone()).unwrap_or_default();
+    let flags = Scope::current().invocation.get().map_or_default(|invocation| invocation.flags.clone());
     say(messages.iter().map(|message| Diagnostic::new(severity, flags.line(message.clone()))));
 }
 

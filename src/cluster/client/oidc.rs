@@ -127,7 +127,7 @@ async fn refresh(config: &ProviderConfig, refresh_token: &str) -> Result<Tokens,
     // Issuers take the client's credentials either in the header or in the form.
     let mut response = send(post("").basic_auth(&id, Some(secret.as_deref().unwrap_or_default())), issuer).await;
     if response.is_err() {
-        let secret = secret.map(|secret| format!("&client_secret={secret}")).unwrap_or_default();
+        let secret = secret.map_or_default(|secret| format!("&client_secret={secret}"));
         response = send(post(&format!("&client_id={id}{secret}")), issuer).await;
     }
     let response = response?;

@@ -31,7 +31,7 @@ use crate::core::rollout::adopt::argo;
 const API_VERSION: &str = "lifecycle.k8s.io/v1alpha1";
 
 fn or_empty(text: Option<&String>) -> Box<str> {
-    text.map(String::as_str).unwrap_or_default().into()
+    text.map_or_default(String::as_str).into()
 }
 
 fn created_at(meta: &ObjectMeta) -> Timestamp {
@@ -82,8 +82,8 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
             .collect(),
         has_scheduling_group: spec.scheduling_group.is_some(),
         resources: container_resources(pod),
-        boosted: meta.annotations.as_ref().map(boosted).unwrap_or_default(),
-        protections: meta.annotations.as_ref().map(protections).unwrap_or_default(),
+        boosted: meta.annotations.as_ref().map_or_default(boosted),
+        protections: meta.annotations.as_ref().map_or_default(protections),
         created_at: meta.creation_timestamp.as_ref().map(|time| from_api(time.0)),
         owners: meta.owner_references.iter().flatten().map(|owner| json!(owner)).collect(),
         claims: claims.map(|claim| claim.claim_name.clone()).collect(),

@@ -40,7 +40,7 @@ pub(crate) async fn read(client: &Client, namespace: Option<&str>) -> Result<Vec
         // Without the PDBs, the API server's message says what blocks a pod.
         let pdbs = PdbList::list(client, &namespace).await.ok();
         let with_budgets = |pod: TargetPod| {
-            let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).unwrap_or_default();
+            let budgets = pdbs.as_ref().map_or_default(|pdbs| pdbs.covering(&pod.labels));
             (pod, budgets)
         };
         out.push(EvictionObjects {

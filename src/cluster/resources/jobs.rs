@@ -37,7 +37,7 @@ pub(crate) async fn read(client: &Client, namespace: &str, name: &str) -> Result
 fn view(job: Object<Spec, Status>) -> JobView {
     let spec = job.spec;
     let failed = job.status.and_then(|status| status.failed).unwrap_or_default();
-    let rules = spec.pod_failure_policy.map(|policy| policy.rules).unwrap_or_default();
+    let rules = spec.pod_failure_policy.map_or_default(|policy| policy.rules);
     // The first matching rule applies.
     let rule = rules.iter().find(|rule| matches_disruption(rule));
     let per_index_limit = spec.backoff_limit_per_index;

@@ -26,9 +26,9 @@ fn limit_range(item: &api::LimitRangeItem) -> LimitRange {
     let thousandths =
         |name| Millicores::parse(&item.max_limit_request_ratio.as_ref()?.get(name)?.0).ok().map(Millicores::get);
     LimitRange {
-        min: item.min.as_ref().map(amounts).unwrap_or_default(),
-        max: item.max.as_ref().map(amounts).unwrap_or_default(),
-        default: item.default.as_ref().map(amounts).unwrap_or_default(),
+        min: item.min.as_ref().map_or_default(amounts),
+        max: item.max.as_ref().map_or_default(amounts),
+        default: item.default.as_ref().map_or_default(amounts),
         max_ratio: ["cpu", "memory"].map(thousandths),
     }
 }

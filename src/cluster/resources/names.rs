@@ -46,7 +46,7 @@ where
     K: Resource + Clone + DeserializeOwned + std::fmt::Debug,
 {
     let list = api.list_metadata(&ListParams::default().limit(MAX_NAMES)).await;
-    let items = list.map(|list| list.items).unwrap_or_default();
+    let items = list.map_or_default(|list| list.items);
     items.into_iter().filter_map(|item| item.metadata.name).map(|name| format!("{prefix}{name}")).collect()
 }
 

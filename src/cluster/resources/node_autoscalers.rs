@@ -26,7 +26,7 @@ const MAX_STATUS_AGE: Duration = Duration::from_mins(10);
 
 /// Detects an autoscaler from a node's labels and taints.
 pub(crate) fn of_node(node: &Value) -> Option<NodeAutoscaler> {
-    let taints = node["spec"]["taints"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let taints = node["spec"]["taints"].as_array().map_or_default(Vec::as_slice);
     let is_tainted = taints.iter().any(|taint| AUTOSCALER_TAINTS.iter().any(|key| taint["key"] == *key));
     if KARPENTER_LABELS.iter().any(|label| node["metadata"]["labels"][label].is_string()) {
         return Some(NodeAutoscaler::Karpenter);

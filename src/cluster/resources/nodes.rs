@@ -197,7 +197,7 @@ async fn list_pdbs(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget>
         Ok(list) => Ok(list),
         Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&params).await,
     };
-    list.map(|list| list.items).unwrap_or_default()
+    list.map_or_default(|list| list.items)
 }
 
 /// Converts a node, without its pods.
@@ -234,9 +234,8 @@ pub(crate) fn node_pod(pod: &PartialPod) -> Option<NodePod> {
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     // While a resize is Deferred or Infeasible, the requests in the spec are not allocated and do not count.
     let is_resize_pending = conditions.iter().any(|condition| &*condition.kind == "PodResizePending");
-    let requests = |partial: &Option<PartialResources>| {
-        partial.as_ref().map(|partial| partial.resources().requests).unwrap_or_default()
-    };
+    let requests =
+        |partial: &Option<PartialResources>| partial.as_ref().map_or_default(|partial| partial.resources().requests);
     let container_resources = |container: &Container, statuses: Option<&Vec<ContainerStatus>>| {
         let status = statuses.into_iter().flatten().find(|status| status.name == container.name);
         let desired = requests(&container.resources);
@@ -257,7 +256,7 @@ pub(crate) fn node_pod(pod: &PartialPod) -> Option<NodePod> {
     let pod_level = requests(&spec.resources);
     let pod_requests =
         Amounts { cpu: pod_level.cpu.or(container_total.cpu), memory: pod_level.memory.or(container_total.memory) };
-    let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
+    let overhead = spec.overhead.as_ref().map_or_default(Quantities::amounts);
     let meta = &pod.metadata;
     Some(NodePod {
         uid: PodUid::new(meta.uid.as_deref()?),

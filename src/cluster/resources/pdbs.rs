@@ -50,7 +50,7 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
         needed: status_count(|status| status.desired_healthy),
         allowed: status_count(|status| status.disruptions_allowed),
         expected: status_count(|status| status.expected_pods),
-        sync_error: sync_failure.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
+        sync_error: sync_failure.map_or_default(|condition| errors::one_line(&condition.message)),
         blocks_at_any_size: matches!(spec.max_unavailable, Some(IntOrString::Int(0)))
             || spec.max_unavailable == percent(0)
             || spec.min_available == percent(100),

@@ -85,8 +85,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     {
         // An operator that owns the Deployment also conflicts with the ReplicaSet.
         let object = get(client, deployment).await;
-        conflicting_controllers =
-            object.ok().flatten().map(|object| operator_conflicts(&object.metadata)).unwrap_or_default();
+        conflicting_controllers = object.ok().flatten().map_or_default(|object| operator_conflicts(&object.metadata));
     }
     WorkloadView { conflicting_controllers, related, ..view }
 }
@@ -382,19 +381,18 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     let replicas = spec.replicas.or(spec.parallelism);
     let meta_json = json!(meta);
     let deployer = Deployer::of(&meta_json);
-    let template_annotations =
-        template_meta.map(|meta| team_annotations(Holder::PodTemplate, meta)).unwrap_or_default();
+    let template_annotations = template_meta.map_or_default(|meta| team_annotations(Holder::PodTemplate, meta));
     WorkloadView {
         reference: reference.clone(),
         pod_owners: BTreeSet::from([uid.clone()]),
         uid,
         terminating: meta.deletion_timestamp.is_some(),
         replicas: replicas.and_then(|n| u64::try_from(n).ok()).unwrap_or(1),
-        template: pod_spec.map(template_resources).unwrap_or_default(),
-        pod_level: pod_level.map(PartialResources::resources).unwrap_or_default(),
+        template: pod_spec.map_or_default(template_resources),
+        pod_level: pod_level.map_or_default(PartialResources::resources),
         template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
         template_generation: meta.annotations.as_ref().and_then(|all| all.get(GENERATION_ANNOTATION)?.parse().ok()),
-        selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
+        selector: spec.selector.as_ref().map_or_default(selector_text),
         revision_annotation: template_meta.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
         pod_labels: template_meta.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
         conflicting_controllers: operator_conflicts(meta),

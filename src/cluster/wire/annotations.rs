@@ -46,7 +46,7 @@ fn boosted_containers(text: &str) -> Vec<Box<str>> {
 
 /// The containers with an active startup CPU boost, from annotations that are already decoded.
 pub(crate) fn boosted(annotations: &BTreeMap<String, String>) -> Vec<Box<str>> {
-    let mut names = annotations.get(CPU_BOOST_ANNOTATION).map(|text| boosted_containers(text)).unwrap_or_default();
+    let mut names = annotations.get(CPU_BOOST_ANNOTATION).map_or_default(|text| boosted_containers(text));
     names.extend(annotations.keys().filter_map(|key| key.strip_prefix(VPA_BOOST_PREFIX)).map(Box::<str>::from));
     names
 }

@@ -53,9 +53,9 @@ pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> 
         terminating: meta.deletion_timestamp.is_some(),
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),
         // The default priority is 0.
-        preempts_below: Some(spec.priority.unwrap_or(0)).filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
+        preempts_below: (spec.preemption_policy.as_deref() != Some("Never")).then_some(spec.priority.unwrap_or(0)),
         unresizable: unresizable_reason(pod),
-        pod_level: spec.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
+        pod_level: spec.resources.as_ref().map_or_default(PartialResources::resources),
         // Without a transition time, the pod counts as always having been ready.
         ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         unready_since: unready.and_then(|condition| condition.last_transition_time),
@@ -134,7 +134,7 @@ fn resize_condition(condition: &Condition) -> ResizeCondition {
 
 fn containers(pod: &PartialPod, interner: &StringInterner) -> Containers {
     let Some(spec) = &pod.spec else { return Containers::default() };
-    let boosted = pod.metadata.annotations.as_ref().map(|annotations| &*annotations.boosted).unwrap_or_default();
+    let boosted = pod.metadata.annotations.as_ref().map_or_default(|annotations| &*annotations.boosted);
     let status = pod.status.as_ref();
     let regular_statuses = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
     let init_statuses = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
@@ -162,10 +162,10 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
     ContainerView {
         role,
         position: 0,
-        desired: container.resources.as_ref().map(PartialResources::resources).unwrap_or_default(),
+        desired: container.resources.as_ref().map_or_default(PartialResources::resources),
         allocated: status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts),
         actual: status.and_then(|status| status.resources.as_ref()).map(PartialResources::resources),
-        fractions: container.resources.as_ref().map(PartialResources::fractions).unwrap_or_default(),
+        fractions: container.resources.as_ref().map_or_default(PartialResources::fractions),
         restarts_on: RestartsOn { cpu: restarts_on("cpu"), memory: restarts_on("memory") },
         is_boosted: false,
         has_claimed_limits: false,
@@ -210,9 +210,7 @@ pub(crate) fn amounts(map: &BTreeMap<String, Quantity>) -> Amounts {
 pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
     let sidecars = spec.init_containers.iter().flatten().filter(|container| container.is_sidecar());
     let containers = spec.containers.iter().flatten().chain(sidecars);
-    containers
-        .map(|c| (c.name.to_string(), c.resources.as_ref().map(PartialResources::resources).unwrap_or_default()))
-        .collect()
+    containers.map(|c| (c.name.to_string(), c.resources.as_ref().map_or_default(PartialResources::resources))).collect()
 }
 
 /// The strategic merge patch for a resize, with only the changed keys. It includes the UID, so that a recreated pod of

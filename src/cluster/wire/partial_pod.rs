@@ -289,8 +289,7 @@ impl Quantities {
 impl PartialResources {
     /// The CPU and memory requests and limits. Other resources are ignored.
     pub(crate) fn resources(&self) -> Resources {
-        let amounts =
-            |quantities: &Option<Quantities>| quantities.as_ref().map(Quantities::amounts).unwrap_or_default();
+        let amounts = |quantities: &Option<Quantities>| quantities.as_ref().map_or_default(Quantities::amounts);
         Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
     }
 

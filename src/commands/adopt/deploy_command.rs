@@ -75,7 +75,7 @@ impl<'a> DeployCommand<'a> {
         merge: MergeFailure<'a>,
     ) -> Self {
         let stdout = if output == OutputFlag::Json { Stream::Stderr } else { Stream::Stdout };
-        let name = command.first().map(|program| program_name(program)).unwrap_or_default();
+        let name = command.first().map_or_default(|program| program_name(program));
         Self {
             merge,
             command,

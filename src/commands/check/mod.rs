@@ -272,7 +272,7 @@ async fn server_group(connection: &Connection, scope: Scope<'_>) -> (Group, Opti
 }
 
 fn connection_summary(connection: &Connection) -> String {
-    let context = connection.context.as_ref().map(|name| format!("context {name}, ")).unwrap_or_default();
+    let context = connection.context.as_ref().map_or_default(|name| format!("context {name}, "));
     format!("{context}server {}, namespace {}, user {}", connection.server_url, connection.namespace, connection.user)
 }
 

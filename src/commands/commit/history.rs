@@ -39,7 +39,7 @@ impl Chooser<'_> {
             contents: SourceHistory::default(),
             is_complete: false,
             messages: commits.into_iter().map(|(_, message)| message).collect(),
-            proposed: proposal.map(|proposal| proposal.values).unwrap_or_default(),
+            proposed: proposal.map_or_default(|proposal| proposal.values),
         };
         if let Some(since) = history.oldest_disagreement() {
             history.contents = self.source_history(present, item, since).await?;

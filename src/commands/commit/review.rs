@@ -80,7 +80,7 @@ impl Chooser<'_> {
     pub(super) async fn propose(&self, present: &WorkloadState, proposed: &Proposed) -> CommandResult<Choice> {
         let loaded = proposed.of(&present.reference);
         let Some(live) = &present.workload else { return Ok(Choice::Nothing(None)) };
-        let mut values = loaded.map(|loaded| loaded.recommendation.containers().clone()).unwrap_or_default();
+        let mut values = loaded.map_or_default(|loaded| loaded.recommendation.containers().clone());
         if loaded.is_some() {
             present.drop_injected(&mut values)?;
         }
@@ -104,9 +104,9 @@ impl Chooser<'_> {
             evidence.validated.clear();
         }
         let all = rejected.goal(&kept, live).settings().chain(values.settings()).collect();
-        let (from, workload) = (loaded.map(file_name).unwrap_or_default(), present.reference.clone());
+        let (from, workload) = (loaded.map_or_default(file_name), present.reference.clone());
         let file = self.planner.options().naming.file.clone().or(rejected.file.take());
-        review.reasons = loaded.map(|loaded| loaded.comments.clone()).unwrap_or_default();
+        review.reasons = loaded.map_or_default(|loaded| loaded.comments.clone());
         let planner = self.take_out(present, &rejected).await;
         let planner = planner.with_file(file.clone()).allowing_followers(review.is_proposal);
         review.taken_out = rejected.reasons;

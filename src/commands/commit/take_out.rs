@@ -163,9 +163,9 @@ impl Chooser<'_> {
 
     /// Once rolled-back values are merged, no branch changes them. Finding nothing to take out is then no success.
     async fn reject_merged_values(&self, present: &WorkloadState) -> CommandResult<()> {
-        let withdrawn = present.undo.as_ref().map(Undo::withdrawn_values).unwrap_or_default();
+        let withdrawn = present.undo.as_ref().map_or_default(Undo::withdrawn_values);
         // A run may also have taken the pods back to the amounts of git, which need no undo.
-        let restored = present.standing.all_restored().map(|restored| restored.values).unwrap_or_default();
+        let restored = present.standing.all_restored().map_or_default(|restored| restored.values);
         let undone = restrict_to_keys(&withdrawn, &restored);
         if undone.is_empty() || !present.standing.timelines.rejections().iter().any(Rejection::is_withdrawal) {
             return Ok(());

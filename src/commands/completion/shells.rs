@@ -85,7 +85,7 @@ impl EnvCompleter for Kubectl {
     ) -> io::Result<()> {
         let mut output = Vec::new();
         let last = args.last().and_then(|word| word.to_str()).filter(|word| word.starts_with('-'));
-        let flag = last.and_then(|word| word.split_once('=')).map(|(flag, _)| format!("{flag}=")).unwrap_or_default();
+        let flag = last.and_then(|word| word.split_once('=')).map_or_default(|(flag, _)| format!("{flag}="));
 
         // fish uses the same line format.
         PreferNames(Fish).write_complete(command, args, current_dir, &mut output)?;

@@ -318,11 +318,11 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
     let owner = RecordOwner::of(workload);
     let (stored, lease, pods) =
         tokio::join!(session.store.read(&owner), session.store.read_lease(&owner), session.cluster.pods(workload));
-    let mut pods = pods.map(|listing| listing.pods).unwrap_or_default();
+    let mut pods = pods.map_or_default(|listing| listing.pods);
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     pods.retain(|pod| uids.contains(&pod.uid));
     let holder = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
-    let record = stored.map(|stored| stored.record).unwrap_or_default();
+    let record = stored.map_or_default(|stored| stored.record);
     let mut warnings = replacements::warnings(workload, &record, &holder, &pods);
     warnings.extend(Box::pin(hazard_warnings(session, Subject::new(workload, &pods, &record))).await);
     warnings

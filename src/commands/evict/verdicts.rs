@@ -60,7 +60,7 @@ impl FactReader<'_> {
             let facts = PodFacts {
                 route: selected.route(pod),
                 refusal: selected.refused.get(&pod.target.uid).map(String::as_str),
-                budgets: &pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).unwrap_or_default(),
+                budgets: &pdbs.as_ref().map_or_default(|pdbs| pdbs.covering(&pod.labels)),
                 surroundings: Surroundings {
                     namespace: self.namespace,
                     nodes: &nodes.nodes,

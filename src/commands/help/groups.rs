@@ -70,7 +70,7 @@ fn group(root: &Command, title: &str, names: &[&str]) -> String {
     let literal = root.get_styles().get_literal();
     let mut text = heading(root, title) + "\n";
     for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         let about = wrap(&about, LINE_WIDTH - INDENT, usize::MAX).join(&format!("\n{:INDENT$}", ""));
         let _ = writeln!(text, "  {literal}{:width$}{literal:#}{about}", command.get_name(), width = INDENT - 2);
     }

@@ -241,9 +241,8 @@ impl Selection {
 
 fn none_found(args: &RecommendArgs, namespace: Option<&str>) -> CommandError {
     let scope = namespace.map_or_else(|| "any namespace".to_owned(), |name| format!("namespace {name:?}"));
-    let of_type = args.selection.workload.first().map(|types| format!(" of type {types}")).unwrap_or_default();
-    let labels =
-        args.selection.selector.as_ref().map(|selector| format!(" with the labels {selector}")).unwrap_or_default();
+    let of_type = args.selection.workload.first().map_or_default(|types| format!(" of type {types}"));
+    let labels = args.selection.selector.as_ref().map_or_default(|selector| format!(" with the labels {selector}"));
     let error = CommandError::refused(format!("no workloads{of_type}{labels} were found in {scope}"));
     if args.selection.all_namespaces { error } else { error.hint("name another namespace with -n, or use -A for all") }
 }

@@ -155,7 +155,7 @@ impl Listing {
                 listing.is_partial = inventory.error.is_some() || overview.has_failed_query;
                 listing.lacks_jobs = inventory.lacks_jobs;
             }
-            listing.overview = Some(overview).filter(|_| !has_only_runs);
+            listing.overview = (!has_only_runs).then_some(overview);
         }
         Ok(listing)
     }

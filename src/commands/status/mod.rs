@@ -300,7 +300,7 @@ async fn read_present(session: &Session, rows: &mut [StatusRow], inventory: Opti
     for row in rows.iter_mut().filter(|row| row.record.as_ref().is_ok_and(|record| record.run.is_some())) {
         match inventory.and_then(|inventory| inventory.workloads.get(&row.uid)) {
             Some(listed) => {
-                let reports = inventory.map(|inventory| inventory.reports.of(&row.workload)).unwrap_or_default();
+                let reports = inventory.map_or_default(|inventory| inventory.reports.of(&row.workload));
                 compare(row, &listed.view, &listed.pods, &reports, session);
             }
             None => unlisted.push(row),

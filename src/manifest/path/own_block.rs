@@ -83,7 +83,7 @@ fn merge_in(writer: &Writer<'_>, field: &Field<'_>, next: &Segment) -> Option<Ed
     let indent = key_indent(field.map) + layout.map_indent;
 
     let own = value_at(writer.text, &field.path).get(key).map(|value| layout.block(&json!({key: value}), indent));
-    let own = own.map(|block| layout.line(indent) + &block).unwrap_or_default();
+    let own = own.map_or_default(|block| layout.line(indent) + &block);
     let text = format!(":{}<<: {alias}{own}", layout.line(indent));
     Some(Edit { bytes: field.entry.key.bytes.end..field.entry.value.bytes.end, text })
 }

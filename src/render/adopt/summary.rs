@@ -109,7 +109,7 @@ impl SharedNotes {
     }
 
     pub(crate) fn take_withheld(&self) -> Vec<Diagnostic> {
-        self.lock().refused_merge.take().map(|merge| merge.withheld).unwrap_or_default()
+        self.lock().refused_merge.take().map_or_default(|merge| merge.withheld)
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Notes> {

@@ -17,7 +17,7 @@ const BAR_WIDTH: usize = 20;
 pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord], wide: bool) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
-        let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
+        let share = started.policy.steps.shares().get(step.step).map_or_default(ToString::to_string);
         // One section per evaluator, headed by the settings of its first measurement.
         let mut seen = BTreeSet::new();
         for first in step.measurements.iter().filter(|measurement| seen.insert(&measurement.evaluator)) {

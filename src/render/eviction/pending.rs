@@ -15,7 +15,7 @@ pub(crate) fn section(evictions: &[PendingEviction], names_namespace: bool, colu
     let mut lines = vec!["Pending evictions:".to_owned()];
     for PendingEviction { context, namespace, requesters, pod } in evictions {
         let namespace = if names_namespace { format!("{namespace}/") } else { String::new() };
-        let context = context.as_ref().map(|context| format!(" in {context}")).unwrap_or_default();
+        let context = context.as_ref().map_or_default(|context| format!(" in {context}"));
         let (state, age, by) = (wording::pod_style(pod.state).2, text::age_at(pod.since, now), requesters.join(", "));
         let verb = if pod.state == PodState::Requested { "" } else { "requested " };
         let line = format!("  {namespace}{}{context}: {state}, {verb}{age} ago by {by}", pod.name);

@@ -85,7 +85,7 @@ pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
 
 /// `, requests +1500m CPU, -3Gi memory`, to append to a sentence. Empty if no request changes.
 pub(crate) fn requests_delta_text(delta: RequestsDelta) -> String {
-    requests_change(delta).map(|change| format!(", {change}")).unwrap_or_default()
+    requests_change(delta).map_or_default(|change| format!(", {change}"))
 }
 
 /// `requests +1500m CPU, -3Gi memory`, if any request changes.

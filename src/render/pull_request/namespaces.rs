@@ -28,7 +28,7 @@ impl Namespace {
     pub(super) fn add(&mut self, row: &ValueRow<'_>) {
         self.values.value(row);
 
-        let container = row.container.map(|name| format!(" {}", code(name))).unwrap_or_default();
+        let container = row.container.map_or_default(|name| format!(" {}", code(name)));
         let change = ValueChange::new(row.key, [row.old], row.new).short_amounts();
         self.amounts.entry(format!("{}{container}", row.workload)).or_default().insert(row.key, change);
     }

@@ -151,7 +151,7 @@ pub(super) fn text(view: &RecommendView) -> String {
 
     let namespaces = table(NAMESPACES, namespace_rows(view));
     let mut tables = Vec::from_iter((!namespaces.is_empty()).then(|| namespaces.to_string()));
-    let percentiles = percentiles(view).map(|line| line + "\n").unwrap_or_default();
+    let percentiles = percentiles(view).map_or_default(|line| line + "\n");
     tables.push(table(SUMS, sum_rows(view)).to_string() + &percentiles);
 
     let holdings = Holding::all(&view.workloads);

@@ -88,7 +88,7 @@ pub(super) const fn resource(key: ResourceKey) -> &'static str {
 /// The sentence before [`replacement_fields`].
 pub(super) fn replacement_text(replacement: &TargetReplacement) -> String {
     let TargetReplacement { hpa, target, frees, .. } = replacement;
-    let scope = target.container.as_ref().map(|name| format!(" for container {name}")).unwrap_or_default();
+    let scope = target.container.as_ref().map_or_default(|name| format!(" for container {name}"));
     let freed = amounts(*frees).unwrap_or_default();
     format!("to free {freed}, replace the {} target of {}%{scope} in {hpa} with", resource(target.key), target.percent)
 }

@@ -28,7 +28,7 @@ pub(super) fn add(view: &RecommendView, has_details: bool, page: &mut Page) {
     let changed = all.filter(|(_, sidecar)| !sidecar.annotations.is_empty()).collect::<Vec<_>>();
     if changed.len() > MAX_NAMES && !has_details {
         let frees = changed.iter().map(|(_, sidecar)| sidecar.frees).sum::<Capacity>();
-        let freed = amounts(frees).map(|freed| format!(" and free {freed}")).unwrap_or_default();
+        let freed = amounts(frees).map_or_default(|freed| format!(" and free {freed}"));
         let count = plural(changed.len(), "injected sidecar");
         page.field("sidecars", &format!("-o wide has the annotations that resize {count}{freed}"));
         return;

@@ -214,7 +214,7 @@ fn row(series: &EvaluatorMeasurements, measurement: &Measurement, step: String, 
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        reason: measurement::verdict_reason(measurement).or(kills).map(|why| format.quote(&why)).unwrap_or_default(),
+        reason: measurement::verdict_reason(measurement).or(kills).map_or_default(|why| format.quote(&why)),
         canary: group_value(series, &measurement.canary),
         control: group_value(series, &measurement.control),
     }

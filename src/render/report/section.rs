@@ -141,7 +141,7 @@ impl Section {
             outcome: format.outcome(run_report),
             cause: format.cause(run_report).into_iter().chain(alarm).reduce(|cause, alarm| format!("{cause}; {alarm}")),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
-            figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
+            figures: change.map_or_default(|change| vec![Figure::cpu(change), Figure::memory(change)]),
             cost_change: change.and_then(|change| cost_change(report.prices.as_ref(), change)),
             cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))

@@ -87,7 +87,7 @@ impl Format {
 
     fn reserved(self, run_report: &RunReport, change: &RequestsChange) -> String {
         let (name, pods) = (self.name(run_report), plural(change.pods, "pod"));
-        let since = run_report.counted_from.map(|run| format!(", counted from before run {run}")).unwrap_or_default();
+        let since = run_report.counted_from.map_or_default(|run| format!(", counted from before run {run}"));
         match requests_text(change) {
             Some(requests) => format!("The cluster now reserves {requests} for {pods} of {name}{since}."),
             None => format!("The cluster reserves the same capacity as before for {pods} of {name}."),
@@ -96,7 +96,7 @@ impl Format {
 
     /// What earlier runs still reserve, with a leading space.
     fn still_reserved(self, run_report: &RunReport) -> String {
-        run_report.effect.change().map(|change| format!(" {}", self.reserved(run_report, change))).unwrap_or_default()
+        run_report.effect.change().map_or_default(|change| format!(" {}", self.reserved(run_report, change)))
     }
 
     fn success(self, run_report: &RunReport) -> String {
@@ -139,7 +139,7 @@ impl Format {
         let planned_steps = ShownSteps::planned(run.started.policy.steps.shares(), run.started.eligible).count();
         let progress = format!("{passed_steps} of {} passed", plural(planned_steps.max(passed_steps), "step"));
         let author = entry.undone_author().or(entry.finishes_undo_of);
-        let by = author.map(|author| format!(" by {author}")).unwrap_or_default();
+        let by = author.map_or_default(|author| format!(" by {author}"));
 
         let standing = self.still_reserved(run_report);
         let keeps_values = finds(run_report, FinalCheck::keeps_values);

@@ -188,7 +188,7 @@ fn hidden_summary(pods: &[&PodStatus]) -> String {
 
 fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let run = view.status.record.run.as_ref();
-    let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
+    let shares = run.map_or_default(|run| run.started.policy.steps.shares());
     let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
     let state = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label);
     let message = pod.in_run.as_ref().map(|event| &event.message).filter(|message| !message.is_empty());

@@ -102,7 +102,7 @@ fn render_rows<'a>(
                 .map_or_else(|| by.clone(), |author| author.to_string()),
             reason(entry).unwrap_or_default(),
             started.origin.clone(),
-            entry.cause().map(ToString::to_string).unwrap_or_default(),
+            entry.cause().map_or_default(ToString::to_string),
         ]);
     }
     if wide {
@@ -295,7 +295,7 @@ pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: 
     for (revision, denial) in denials(record) {
         // The baselines are known only while the run is retained.
         let run = record.compacted.runs.iter().chain(&current_run).find(|run| run.started.run == denial.run);
-        let baselines = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
+        let baselines = run.map_or_default(|run| run.baselines.as_slice());
         table.row([
             if wide { revision.to_owned() } else { revision[..SHORT_LENGTH.min(revision.len())].to_owned() },
             text::truncate(&change::cell(&denial.target, baselines), change_width).into_owned(),

@@ -121,7 +121,7 @@ impl<'a> WorkloadTable<'a> {
     pub(crate) fn wide(overview: &Overview, all_namespaces: bool) -> String {
         let mut all = WorkloadTable::new(overview, &[], all_namespaces);
         for row in &mut all.rows {
-            row.note = row.overview.map(labels).unwrap_or_default().join(", ");
+            row.note = row.overview.map_or_default(labels).join(", ");
         }
 
         let headers = if all.has_usage { WIDE_WITH_USAGE } else { WIDE_WITHOUT_USAGE };

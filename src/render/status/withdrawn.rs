@@ -72,7 +72,7 @@ pub(crate) fn table(
 ) -> String {
     let mut table = Table::new(COLUMNS, wide);
     for withdrawal in withdrawn {
-        let baselines = record.summary_of(withdrawal.run.number).map(|run| run.baselines).unwrap_or_default();
+        let baselines = record.summary_of(withdrawal.run.number).map_or_default(|run| run.baselines);
         table.row([
             if wide { withdrawal.run.revision.full().to_owned() } else { withdrawal.run.revision.to_string() },
             change::cell(&withdrawal.values, &baselines),

@@ -431,7 +431,7 @@ fn is_literal(statement: &Statement, reference: &Reference) -> bool {
 
 /// Whether the unknown directory of a path appears to be a temporary one.
 fn is_temporary(text: &Text, statement: &Statement) -> bool {
-    let line = text.lines().get(statement.line).map(|line| line.to_lowercase()).unwrap_or_default();
+    let line = text.lines().get(statement.line).map_or_default(|line| line.to_lowercase());
     let line = line.replace("tmpl", "").replace("_templ", "");
     line.contains("tmp")
         || line.contains("_temp")

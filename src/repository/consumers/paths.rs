@@ -46,7 +46,7 @@ impl Reference {
         let path = word.trim_start_matches("file://").trim_end_matches(':');
         let previous = index.checked_sub(1).map_or("", |previous| statement.words[previous].as_str());
         let find = statement.find.filter(|start| *start < index && text.kind == Kind::Script);
-        let found = find.map(|start| found_below(&statement.words[start..], index - start)).unwrap_or_default();
+        let found = find.map_or_default(|start| found_below(&statement.words[start..], index - start));
         let is_argument = PATH_WORDS.split_whitespace().any(|known| known == previous) && text.kind != Kind::Manifest
             || statement.helm.is_some_and(|helm| helm < index) && !previous.starts_with('-')
             || !found.is_empty()

@@ -51,7 +51,7 @@ pub(super) fn argo_helm(argo: ArgoSource<'_>, chart: ChartSource) -> Build {
         object => merge_maps(&mut values, std::slice::from_ref(object)),
     }
     let parameter = |parameter: &Value| {
-        let text = parameter.get("value").map(json::scalar_text).unwrap_or_default();
+        let text = parameter.get("value").map_or_default(json::scalar_text);
         let value = set_flag::value(&text, parameter["forceString"] == true);
         (string(&parameter["name"]).to_owned(), value)
     };

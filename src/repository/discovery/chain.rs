@@ -27,7 +27,7 @@ pub(crate) struct OwnerChain<'a> {
 impl<'a> OwnerChain<'a> {
     /// The pipelines that end in the workload's own owner.
     pub(crate) fn pipelines(&self, snapshot: Snapshot<'_>) -> Vec<Pipeline> {
-        self.live.owner().map(|owner| self.owned_by(&owner, snapshot)).unwrap_or_default()
+        self.live.owner().map_or_default(|owner| self.owned_by(&owner, snapshot))
     }
 
     /// The pipelines that end in this owner.
@@ -48,8 +48,7 @@ impl<'a> OwnerChain<'a> {
             let visited = [descendants, &[owner]].concat();
             let parent =
                 live.and_then(GitOpsOwner::owner_of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
-            let mut parents =
-                parent.map(|parent| self.owned_by_ancestor(&parent, &visited, snapshot)).unwrap_or_default();
+            let mut parents = parent.map_or_default(|parent| self.owned_by_ancestor(&parent, &visited, snapshot));
             if parents.is_empty() {
                 parents = self.catalog.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
             }
@@ -134,7 +133,7 @@ impl<'a> OwnerChain<'a> {
 
     /// Whether a declaration is deployed, but not by the live parent. It then belongs to another cluster.
     pub(crate) fn has_another_parent(&self, pipeline: &Pipeline) -> bool {
-        let builds = self.live_parent(pipeline).map(|parent| self.live_builds(parent)).unwrap_or_default();
+        let builds = self.live_parent(pipeline).map_or_default(|parent| self.live_builds(parent));
         let are_known = builds.iter().all(|build| matches!(build, Build::Manifests(own) if !own.has_plugin));
 
         are_known

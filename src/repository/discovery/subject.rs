@@ -57,7 +57,7 @@ impl<'a> Subject<'a> {
             _ => return Vec::new(),
         };
         let application = owner.filter(|owner| OwnerKind::of(owner) == Some(OwnerKind::Application));
-        application.map(|application| override_files(&self.catalog.files, application, path)).unwrap_or_default()
+        application.map_or_default(|application| override_files(&self.catalog.files, application, path))
     }
 
     /// The directory of the chart that the live Application passes to a plugin, which supplies the values files.

@@ -118,7 +118,7 @@ impl<'a> PatchingOwner<'a> {
     fn targets(self, object: &Value) -> Vec<Value> {
         let Scope { subject, snapshot, .. } = self.scope;
         let (Some(manifests), kind) = (self.manifests(), string(&object["kind"])) else { return Vec::new() };
-        let text = self.kustomization().map(|file| snapshot.masked_text(&file)).unwrap_or_default();
+        let text = self.kustomization().map_or_default(|file| snapshot.masked_text(&file));
 
         let own = kustomization::read(&text).unwrap_or_default();
         let of_owner = |field: &str| manifests.overlay.get(field).map(string).filter(|affix| !affix.is_empty());
@@ -161,7 +161,7 @@ impl<'a> PatchingOwner<'a> {
         let operations = json!([operation]);
         let in_overlay = patches::new_json_patch(self.scope, &stage.build, &stage.owner, &operations);
         let parent = self.stage.checked_sub(1).map(|stage| Self { stage, ..self });
-        let in_parent = parent.map(|parent| parent.with_patch(&stage.owner, &operations)).unwrap_or_default();
+        let in_parent = parent.map_or_default(|parent| parent.with_patch(&stage.owner, &operations));
         all.extend(in_overlay.into_iter().chain(in_parent).map(|added| added.below(&in_patch)));
 
         all.retain(|added| added.setup.keys().all(|file| !is_marked(snapshot, file)));
@@ -208,7 +208,7 @@ impl<'a> PatchingOwner<'a> {
     fn operation_adding(self, list: &[Segment], entry: &Value) -> (Value, JsonPath) {
         let missing = (1..=list.len()).find(|depth| json::get(self.object(), &list[..*depth]).is_null());
         let target = missing.map_or_else(|| pointer(list) + "/-", |depth| pointer(&list[..depth]));
-        let in_value = missing.map(|depth| [&list[depth..], &[Segment::Index(0)]].concat()).unwrap_or_default();
+        let in_value = missing.map_or_default(|depth| [&list[depth..], &[Segment::Index(0)]].concat());
 
         let mut operation = json!({"op": "add", "path": target});
         let path = [vec![key("value")], in_value].concat();

@@ -422,7 +422,7 @@ impl Search<'_> {
     ) -> Result<Risks, PlacementError> {
         if let Some(other) = self.verifier.left_behind(&co_owners::pipelines(self.verifier.scope), edits) {
             let other = other.hops.iter().rfind(|hop| hop.owner.kind != OwnerKind::HelmRelease);
-            let other = other.map(|hop| hop.owner.to_string()).unwrap_or_default();
+            let other = other.map_or_default(|hop| hop.owner.to_string());
             return Err(PlacementError::AppliedTwice { workload: self.verifier.scope.subject.workload.clone(), other });
         }
 

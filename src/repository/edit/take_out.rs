@@ -93,7 +93,7 @@ pub(crate) fn then_place(
         placement.original_files.extend(snapshot.text(file).map(|text| (file.clone(), text.into_owned())));
     }
     for (container, before) in first.values.iter().filter(|(name, before)| last.values.get(*name) != Some(before)) {
-        let changed = desired.get(container).map(|values| values.changes_from(before)).unwrap_or_default();
+        let changed = desired.get(container).map_or_default(|values| values.changes_from(before));
         placement.changes.retain(|change| change.container != *container);
         placement.changes.push(InjectedChange {
             workload: subject.workload.to_string(),

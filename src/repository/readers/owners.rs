@@ -126,7 +126,7 @@ fn plugin_names(catalog: &Catalog, snapshot: Snapshot<'_>, owner: &DeclaredOwner
     let Ok(resolved) = owner.pipeline.resolve(catalog, snapshot) else {
         return false;
     };
-    let sources = resolved.parents.last().map(|stage| application_sources(&stage.owner)).unwrap_or_default();
+    let sources = resolved.parents.last().map_or_default(|stage| application_sources(&stage.owner));
 
     let settings = sources.iter().flat_map(|source| json::leaves(&source["plugin"]).into_values());
     let mut words = settings.flat_map(|setting| json::string(setting).split(is_separator));

@@ -64,7 +64,7 @@ fn apply_kustomization(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<R
 fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources: &mut Vec<Resource>) {
     let documents = match &patch.source {
         PatchSource::Inline(text) => json_documents(text),
-        PatchSource::File(path) => join(directory, path).map(|file| snapshot.documents(&file)).unwrap_or_default(),
+        PatchSource::File(path) => join(directory, path).map_or_default(|file| snapshot.documents(&file)),
     };
     // Label and annotation selectors are not evaluated, so a patch that has one is never merged.
     let has_selector = patch.target.as_ref().is_some_and(|target| target.has_selector);
@@ -147,7 +147,7 @@ fn merge(into: &mut Value, patch: &Value) {
                 // Kustomize moves the patched containers to the front.
                 for patch in items(value).iter().rev() {
                     let position = containers.iter().position(|container| container["name"] == patch["name"]);
-                    let mut container = position.map(|index| containers.remove(index)).unwrap_or_default();
+                    let mut container = position.map_or_default(|index| containers.remove(index));
                     merge(&mut container, patch);
                     containers.insert(0, container);
                 }

@@ -114,7 +114,7 @@ fn read_directory(directory: &Path, prefix: &str, contents: &mut Contents) -> io
 
 /// Empty if the file is missing.
 fn text<'a>(contents: &'a Contents, file: &str) -> Cow<'a, str> {
-    contents.get(file).map(|bytes| String::from_utf8_lossy(bytes)).unwrap_or_default()
+    contents.get(file).map_or_default(|bytes| String::from_utf8_lossy(bytes))
 }
 
 fn documents(contents: &Contents, file: &str) -> Vec<Value> {

@@ -175,7 +175,7 @@ impl Renderer {
                 return Err(refusal(file, "has charts that one build deploys to several namespaces"));
             }
 
-            let mut resources = fields.get("resources").map(items).unwrap_or_default().to_vec();
+            let mut resources = fields.get("resources").map_or_default(items).to_vec();
             for (index, entry) in items(&entries).iter().enumerate() {
                 let entry = Entry::deserialize(entry).map_err(|_| refusal(file, unknown_field(entry)))?;
                 let name = format!(".kapr-chart-{index}.yaml");

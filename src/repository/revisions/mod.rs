@@ -130,10 +130,10 @@ impl DeployedBranch {
 
         // Each change is `:OLD-MODE NEW-MODE OLD-ID …` and then its path.
         let mut blobs = BTreeMap::new();
-        for change in split_nul(&listed).collect::<Vec<_>>().chunks_exact(2) {
-            let is_wanted = change[0].starts_with(":100") && is_yaml(change[1]) && change[1] != CONFIG_FILE;
-            if let Some(id) = change[0].split(' ').nth(2).filter(|_| is_wanted) {
-                blobs.insert(change[1], Blob::of_file(id));
+        for &[change, path] in split_nul(&listed).collect::<Vec<_>>().as_chunks().0 {
+            let is_wanted = change.starts_with(":100") && is_yaml(path) && path != CONFIG_FILE;
+            if let Some(id) = change.split(' ').nth(2).filter(|_| is_wanted) {
+                blobs.insert(path, Blob::of_file(id));
             }
         }
 
@@ -245,7 +245,8 @@ impl DeployedBranch {
 
             // Each rename is its score, the old path and the new one.
             let fields = split_nul(&listed).collect::<Vec<_>>();
-            Arc::new(fields.chunks_exact(3).map(|rename| (rename[2].to_owned(), rename[1].to_owned())).collect())
+            let (renames, _) = fields.as_chunks();
+            Arc::new(renames.iter().map(|&[_, old, new]| (new.to_owned(), old.to_owned())).collect())
         })
     }
 

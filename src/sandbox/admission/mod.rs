@@ -94,7 +94,7 @@ pub(super) fn check_new_pod(state: &SandboxState, pod: &Value) -> Result<(), Sta
 /// Validates a resize against `LimitRange`s, quotas and, since 1.36, the node's allocatable resources.
 pub(super) fn check_resize(state: &SandboxState, old: &Value, new: &Value) -> Result<(), StatusError> {
     // Since 1.38, only changed values are checked against a LimitRange.
-    check_limit_ranges(state, Some(old).filter(|_| state.minor() >= 38), new)?;
+    check_limit_ranges(state, (state.minor() >= 38).then_some(old), new)?;
     if state.minor() >= 36 {
         check_node_capacity(state, new)?;
     }
@@ -112,7 +112,7 @@ fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusEr
         let reason = format!("pod resize is only supported on linux nodes, node {name:?} is {os:?}");
         return Err(reject(&reason).with_cause("UnsupportedPlatform", None));
     }
-    let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
+    let allocatable = state.kubelets.nodes.get(name).map_or_default(|n| n.allocatable);
     let requests = resources::pod_requests(&pod["spec"]);
     let mut shortages = Vec::new();
     for resource in ["cpu", "memory"] {

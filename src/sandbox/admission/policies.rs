@@ -167,7 +167,7 @@ pub(crate) fn on_new_pod(policies: &Policies, pod: &mut Value) {
         let Some(variables) = Variables::of(&policy).filter(|_| is_match) else { continue };
         let mut changed = false;
         for list in CONTAINER_FIELDS {
-            let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
+            let containers = pod["spec"][list].as_array_mut().map_or_default(Vec::as_mut_slice);
             for index in variables.replaceable(containers) {
                 containers[index]["resources"] = variables.target(&containers[index]);
                 changed = true;

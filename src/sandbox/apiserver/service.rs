@@ -284,7 +284,7 @@ fn error_response(error: &StatusError) -> Response<SandboxBody> {
 /// Truncates a response to its first half.
 async fn truncate(response: Response<SandboxBody>) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
-    let bytes = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let bytes = body.collect().await.map_or_default(http_body_util::Collected::to_bytes);
     Response::from_parts(parts, Full::new(bytes.slice(..bytes.len() / 2)).boxed_unsync())
 }
 

@@ -163,7 +163,7 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &V
     let report = |name: &Value| reports.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut start_times: Vec<Value> = responders.iter().map(|r| report(&r["name"])["startTime"].clone()).collect();
     let active_index = responders.iter().position(|responder| responder["state"] == "Active");
-    let active_report = active_index.map(|at| report(&responders[at]["name"])).unwrap_or_default();
+    let active_report = active_index.map_or_default(|at| report(&responders[at]["name"]));
     let has_completed = !active_report["completionTime"].is_null();
     let heartbeat = time_of(&active_report["heartbeatTime"]).or_else(|| time_of(&active_report["startTime"]));
     let now = state.clock.wall();

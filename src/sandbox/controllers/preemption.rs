@@ -37,7 +37,7 @@ pub(crate) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
     if is_disabled || pod["spec"]["preemptionPolicy"] == "Never" {
         return false;
     }
-    let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
+    let allocatable = state.kubelets.nodes.get(&node).map_or_default(|node| node.allocatable);
     let requests = kubelet_pod.used.max(resources::pod_requests(&pod["spec"]));
     let victims = select_victims(state, requests, priority(&pod), allocatable, neighbors(state, kubelet_pod));
     for victim in &victims {

@@ -49,7 +49,7 @@ fn increase(points: &[(i64, f64)]) -> f64 {
 
 fn select(state: &SandboxState, selector: &Selector, at: i64) -> Matrix {
     // The first matcher is `__name__`.
-    let name = selector.matchers.first().map(|matcher| matcher.value.as_str()).unwrap_or_default();
+    let name = selector.matchers.first().map_or_default(|matcher| matcher.value.as_str());
     let mut series = Matrix::new();
     for meter in state.meters.all().filter(|meter| !state.prometheus.drops(name) && may_match(selector, meter)) {
         let mut by_status_and_bound = BTreeMap::<_, Vec<_>>::new();

@@ -168,7 +168,7 @@ mod tests {
     /// The error message for a resize on Kubernetes `1.minor`, or an empty string if the resize is valid.
     fn rejection(old: &Value, new_resources: Value, minor: u32) -> String {
         let new = prepare(old, &pod(new_resources));
-        check(old, &new, minor).err().map(|f| f.message).unwrap_or_default()
+        check(old, &new, minor).err().map_or_default(|f| f.message)
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
         let old = pod(burstable());
         let mut new = old.clone();
         new["spec"]["containers"].as_array_mut().expect("a list").push(json!({"name": "nope"}));
-        let message = check(&old, &prepare(&old, &new), 37).err().map(|f| f.message).unwrap_or_default();
+        let message = check(&old, &prepare(&old, &new), 37).err().map_or_default(|f| f.message);
         assert!(message.contains("containers may not be added or removed on resize"), "{message}");
         let mut mirror = old.clone();
         mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});

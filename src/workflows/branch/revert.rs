@@ -87,7 +87,7 @@ impl MergeRevert<'_> {
 
         let Some(before) = start_of_merged(git, head, branch).await? else { return Ok(None) };
         let with_resources = git.changed_resource_files(&before, head).await?;
-        Ok(Some(CommitRange { before, after: head.clone() }).filter(|_| !with_resources.is_empty()))
+        Ok((!with_resources.is_empty()).then(|| CommitRange { before, after: head.clone() }))
     }
 
     async fn print_commands(

@@ -171,7 +171,7 @@ impl Survey {
             let missing = present.standing.missing_from(&live.template);
             for (run, values) in &present.standing.validated {
                 let values: ContainerResources = values.settings().filter(|setting| missing.has(setting)).collect();
-                let origin = present.record.summary_of(*run).map(|run| run.started.origin.clone()).unwrap_or_default();
+                let origin = present.record.summary_of(*run).map_or_default(|run| run.started.origin.clone());
                 if let Some(commit) = origin.strip_prefix(GIT_ORIGIN).filter(|_| !values.is_empty()) {
                     waiting.push(Waiting {
                         workload: present.reference.clone(),

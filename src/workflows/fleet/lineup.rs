@@ -42,7 +42,7 @@ fn apply_starts(workloads: &mut [Surveyed<'_>], mode: RunMode) {
         surveyed.member.start = start;
         match start {
             Start::AwaitsRoom => {
-                let reason = surveyed.outcome.take().map(|outcome| outcome.reason).unwrap_or_default();
+                let reason = surveyed.outcome.take().map_or_default(|outcome| outcome.reason);
                 surveyed.member.warning =
                     Some(hint!["unless an earlier workload makes room, it will be refused: ", reason]);
                 surveyed.member.lacks_capacity = true;

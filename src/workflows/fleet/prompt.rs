@@ -73,7 +73,7 @@ fn run_origins(members: &[&FleetMember], has_namespaces: bool) -> Vec<String> {
     let has_contexts = members.windows(2).any(|pair| pair[0].context != pair[1].context);
     let lines = members.iter().filter_map(|member| {
         let context = member.context.as_ref().filter(|_| has_contexts);
-        let context = context.map(|context| format!(" of {context}")).unwrap_or_default();
+        let context = context.map_or_default(|context| format!(" of {context}"));
         Some(format!("{}{context}: {}", member.workload.label(has_namespaces), member.run_origin.as_ref()?))
     });
     lines.collect()

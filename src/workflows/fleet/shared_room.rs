@@ -34,7 +34,7 @@ pub(super) async fn add_shared_shortages(workloads: &mut [Surveyed<'_>], mode: R
         (in_cluster, remaining) =
             remaining.into_iter().partition(|surveyed| std::ptr::eq(surveyed.target.session, session));
         let context = session.connection.context.as_ref().filter(|_| is_multi_context);
-        let prefix = context.map(|context| format!("in context {context}, ")).unwrap_or_default();
+        let prefix = context.map_or_default(|context| format!("in context {context}, "));
         add_in_cluster(&mut in_cluster, mode, patience, &prefix).await;
     }
 }

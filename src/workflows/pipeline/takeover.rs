@@ -43,7 +43,7 @@ pub(crate) async fn confirm_takeover(
 /// Describes the lease holder, if any.
 fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
     let who = format_holder(lease.holder.as_deref()?);
-    let since = lease.since().map(|since| format!(" since {since}")).unwrap_or_default();
+    let since = lease.since().map_or_default(|since| format!(" since {since}"));
     Some(match lease.last_seen(now) {
         None => format!("The workload is locked by {who}{since}. That process will be asked to stop first."),
         Some(activity) => format!("The workload is locked by {who}, {activity}."),

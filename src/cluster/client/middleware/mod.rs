@@ -387,7 +387,7 @@ impl Middleware {
             return self.connection_lost(summary, reason);
         }
         self.auth_grace.mark_unreachable();
-        let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
+        let through = self.proxy.as_ref().map_or_default(|proxy| format!(" through the proxy {proxy}"));
         RequestError::Unreachable { server: format!("{}{through}", self.server), reason }.into()
     }
 

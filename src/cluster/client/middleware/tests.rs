@@ -1,7 +1,5 @@
 //! Concurrent requests that share one credential refresh.
 
-use futures::FutureExt as _;
-
 use super::*;
 
 fn client_responding_with(status: u16) -> kube::Client {

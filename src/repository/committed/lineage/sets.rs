@@ -64,7 +64,7 @@ impl Comparison<'_> {
     /// Follows a parameter to the fields of the template that use it. Returns whether its effect is known.
     fn compare_parameter(&self, set: &Value, parameter: &ChangedSetting, changes: &mut LineageChanges) -> bool {
         let ChangedSetting { path, before, after } = parameter;
-        let live = self.query.live.owners.first().map(|owner| owner["spec"].to_string()).unwrap_or_default();
+        let live = self.query.live.owners.first().map_or_default(|owner| owner["spec"].to_string());
         let is_live = |value: &String| live.contains(value);
         let removed = before.iter().filter(|value| !after.contains(value)).collect::<Vec<_>>();
         let replaced = before.iter().zip(after).filter(|(from, to)| from != to).collect::<Vec<_>>();

@@ -306,7 +306,7 @@ fn owner_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, resolved: &Resol
     for (index, live) in subject.live.chain().enumerate() {
         let identity = GitOpsOwner::from_object(live);
         let stage = resolved.parents.iter().find(|stage| identity.as_ref().is_some_and(|own| own.is(&stage.owner)));
-        let declared = stage.map(|stage| settings_of(subject, &stage.owner)).unwrap_or_default();
+        let declared = stage.map_or_default(|stage| settings_of(subject, &stage.owner));
         mismatch.add(&index.to_string(), Mismatch::between(&declared, &settings_of(subject, live)));
     }
 

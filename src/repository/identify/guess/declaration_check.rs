@@ -164,7 +164,7 @@ pub(super) fn mismatch_of(subject: Subject<'_>, snapshot: Snapshot<'_>, helm: &H
 /// The fields that have a value of the last tracked file in git, and another one in the cluster.
 fn contradicted_by_last_file(snapshot: Snapshot<'_>, helm: &HelmBuild, own: &Mismatch) -> Vec<String> {
     let last = helm.files.iter().rfind(|file| snapshot.has(file));
-    let values = last.map(|file| facts_of(snapshot, file)).unwrap_or_default();
+    let values = last.map_or_default(|file| facts_of(snapshot, file));
     let of_file = own.contradicted().filter(|field| {
         values.values().any(|value| has_value(&own.source[*field], value) && !has_value(&own.live[*field], value))
     });

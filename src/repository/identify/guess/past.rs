@@ -163,7 +163,7 @@ impl Past {
 
         let has_dropped_revisions = revisions.last().is_some_and(|oldest| oldest.revision.number > 1);
         let installed_at = json::string(&release["installedAt"]).parse().ok().filter(|_| has_dropped_revisions);
-        let since_install = installed_at.map(|at| history.versions_for(source.files, at).since).unwrap_or_default();
+        let since_install = installed_at.map_or_default(|at| history.versions_for(source.files, at).since);
         let gaps_since_install = versions.gaps(&since_install, installed.config);
 
         let recent = [vec![snapshot.edits.clone()], history.deployable(source.files)].concat();

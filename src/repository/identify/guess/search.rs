@@ -70,7 +70,7 @@ fn select_declared(
 fn discover(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
     let Sought { subject, desired, .. } = sought;
     let owner = subject.live.owner();
-    let owned = owner.as_ref().map(|owner| subject.chain().owned_by(owner, snapshot)).unwrap_or_default();
+    let owned = owner.as_ref().map_or_default(|owner| subject.chain().owned_by(owner, snapshot));
     let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| subject.live.object(owner).is_some());
     let has_explicit_path = naming.names_source();
     let about_owner = match select_among(sought, snapshot, naming, owned) {

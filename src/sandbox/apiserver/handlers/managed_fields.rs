@@ -124,7 +124,7 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, write: &FieldM
     let changed: Fields =
         present.iter().filter(|path| value_at(&before, path) != value_at(&after, path)).cloned().collect();
     let is_removed = |path: &Path| value_at(&before, path).is_some() && !present.contains(path);
-    let mut entries = old.map(read_entries).unwrap_or_default();
+    let mut entries = old.map_or_default(read_entries);
     for entry in &mut entries {
         entry.fields.retain(|path| !changed.contains(path) && !is_removed(path));
     }

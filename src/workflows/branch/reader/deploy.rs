@@ -96,7 +96,7 @@ impl BranchReader {
         let older = if deployed.merge.is_some() { &self.head } else { &deployed.base };
         let older = self.render(older, &query, None).await?.ok();
         let newer = self.render_merge(&query).await?.ok();
-        Ok(older.zip(newer).map(|(older, newer)| older.lacks_of(&newer)).unwrap_or_default())
+        Ok(older.zip(newer).map_or_default(|(older, newer)| older.lacks_of(&newer)))
     }
 
     async fn render_merge(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Rendition, PlacementError>> {

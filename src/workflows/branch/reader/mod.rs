@@ -276,7 +276,7 @@ impl BranchReader {
         base: Option<&Rendition>,
         head: Rendition,
     ) -> CommandResult<Box<BranchSource>> {
-        let build_changes = base.map(|base| self.compared_builds.changes(base, &head)).unwrap_or_default();
+        let build_changes = base.map_or_default(|base| self.compared_builds.changes(base, &head));
         let files = self.source_files(&deployed, base, &head).await?;
         let shared_with = self.changed_environments(query, &deployed, &head, &files).await?;
         let changed_values = values.head.settings().filter(|one| !values.base.has(one)).collect();

@@ -30,7 +30,7 @@ impl BranchReader {
             new_autoscalers: base.and_then(|base| changed_autoscalers(query, base, head)),
             new_pods: head.new_pods(base, query),
             has_own_commits: deployed.base != self.head,
-            outside_containers: base.map(|base| base.changes_outside_containers(head)).unwrap_or_default(),
+            outside_containers: base.map_or_default(|base| base.changes_outside_containers(head)),
             other_changes: base.map_or_else(|| vec!["its whole manifest".into()], |base| base.other_changes(head)),
             ..BranchValues::default()
         }
@@ -56,7 +56,7 @@ impl BranchReader {
             // A commit that does not render has none of the values.
             let values_at = async |commit: &str| {
                 let rendition = self.render(commit, query, Some(base.unwrap_or(head))).await?;
-                CommandResult::Ok(rendition.map(|rendition| rendition.values).unwrap_or_default())
+                CommandResult::Ok(rendition.map_or_default(|rendition| rendition.values))
             };
             let fork = self.git.fork_point(upstream, &self.head).await?;
             let at_fork = values_at(fork.as_ref().unwrap_or(&self.head)).await?;
