@@ -64,7 +64,7 @@ fn the_metadata_is_valid() {
 #[test]
 fn every_platform_is_valid() {
     let manifest = manifest();
-    assert!(!platforms(&manifest).is_empty());
+    assert_ne!(platforms(&manifest).len(), 0);
     for platform in platforms(&manifest) {
         let uri = text(platform, "/uri");
         assert!(uri.starts_with("https://") && uri.contains(TAG), "{uri}");

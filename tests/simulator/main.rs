@@ -302,7 +302,7 @@ mod tests {
     fn check_regressions(is_selected: fn(usize) -> bool) {
         let numbered = regression_files().into_iter().enumerate();
         let files = numbered.filter_map(|(index, file)| is_selected(index).then_some(file)).collect::<Vec<_>>();
-        assert!(!files.is_empty());
+        assert_ne!(files, [] as [std::path::PathBuf; 0]);
 
         let mut failed = on_all_cores(&files, |file| (file.clone(), evaluate(&load(file)).violations));
         failed.retain(|(_, violations)| !violations.is_empty());

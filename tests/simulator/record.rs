@@ -198,7 +198,7 @@ impl Checker {
         self.first_entries.entry(kind.to_owned()).or_insert(self.writes);
         let cause = entry["cause"]["reason"].as_str();
         if !matches!(kind, "taken" | "leftAlone") {
-            self.log(format!("record: {kind}{}", cause.map(|cause| format!(" ({cause})")).unwrap_or_default()));
+            self.log(format!("record: {kind}{}", cause.map_or_default(|cause| format!(" ({cause})"))));
         }
         match kind {
             "denied" if !can_cause(self, cause.unwrap_or_default()) => {

@@ -456,7 +456,7 @@ async fn a_scale_down_to_zero_leaves_no_pod() {
         shop.patch(WEB, json!({"replicas": 0})).await;
     };
     tokio::join!(shop.run(EVICT, 0), scale);
-    assert!(shop.pods().is_empty());
+    assert_eq!(shop.pods(), [] as [String; 0]);
 }
 
 #[rstest]

@@ -176,7 +176,7 @@ fn run(directory: &TestDir, steps: &[Step]) -> Vec<String> {
     let mut script = String::new();
     for (index, step) in steps.iter().enumerate().skip(1) {
         let commands = step.script.trim_end();
-        let check = step.exit_code.map(|code| format!(" && exit 1 || [ $? = {code} ]")).unwrap_or_default();
+        let check = step.exit_code.map_or_default(|code| format!(" && exit 1 || [ $? = {code} ]"));
         writeln!(script, "{{\n{commands}{check}\n}} > \"$HOME/output-{index}\" 2>&1").unwrap();
     }
     let status = shell(directory, &script).status().unwrap();
@@ -324,7 +324,7 @@ fn an_update_keeps_the_gaps() {
 fn the_example_recommendations_are_valid() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/recommendations");
     let files = std::fs::read_dir(examples).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();
-    assert!(!files.is_empty());
+    assert_ne!(files, [] as [std::path::PathBuf; 0]);
     for file in files {
         let output = TestDir::new().run(&["revision", "--strict", "-f", file.to_str().unwrap()]);
         assert!(output.code == Some(0) && output.stderr.is_empty(), "{}: {output:?}", file.display());

@@ -172,7 +172,7 @@ impl Cluster {
         for pod in view.list("pods", "shop") {
             assert_eq!(pod["spec"]["containers"][0]["resources"]["requests"]["cpu"], "100m");
         }
-        assert!(view.list("configmaps", "shop").is_empty());
-        assert!(view.list("leases", "shop").is_empty());
+        assert_eq!(view.list("configmaps", "shop"), [] as [&serde_json::Value; 0]);
+        assert_eq!(view.list("leases", "shop"), [] as [&serde_json::Value; 0]);
     }
 }

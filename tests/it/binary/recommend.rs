@@ -82,7 +82,7 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
     // The batched queries fail, and each is repeated for the two workloads separately.
     let (batched, single) = queries_per_plan().await;
-    assert!(!batched.is_empty());
+    assert_ne!(batched, [] as [String; 0]);
     assert_eq!(single.len(), 2 * batched.len());
 }
 

@@ -21,7 +21,7 @@ pub(super) fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
 /// Fails if a field is lost.
 pub(super) fn read(text: &str) -> Record {
     let mut data = serde_json::from_str::<BTreeMap<String, Value>>(text).unwrap();
-    let compacted = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
+    let compacted = data.remove("folded").as_ref().map_or_default(round_trip::<CompactedHistory>);
     Record::replay(compacted, data.values().map(round_trip::<Append>).collect::<Vec<_>>()).unwrap()
 }
 
@@ -33,7 +33,7 @@ pub(super) fn read(text: &str) -> Record {
 fn a_stored_record_is_read_completely(#[case] format: u32, #[case] outcomes: &[&str], #[case] denied: usize) {
     let text = std::fs::read_to_string(format!("tests/fixtures/records/format-{format}.json")).unwrap();
     let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&text).unwrap();
-    let compacted = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
+    let compacted = data.remove("folded").as_ref().map_or_default(round_trip::<CompactedHistory>);
     let appends = data.values().map(round_trip::<Append>).collect::<Vec<_>>();
     // Writing the same entries again must select the same format.
     let rewritten = appends.iter().map(|append| Append::new(append.at, append.by.clone(), append.entries.clone()));

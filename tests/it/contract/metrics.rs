@@ -235,7 +235,7 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
         .expect("valid settings");
     let server_time = now(&prometheus).await;
     let result = prometheus.instant_query("up", server_time).await.expect("an answer");
-    assert!(!result.series.is_empty());
+    assert_ne!(result.series, [] as [kapr::core::analysis::series::Series; 0]);
     let wrong = PrometheusClients::default()
         .connect(&source(format!("{}/relay:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("valid settings");

@@ -35,7 +35,7 @@ fn is_api_server_wait(event: &Value) -> bool {
 fn assert_validated(ns: &TestNamespace, running: Running) {
     let output = running.wait().expect(0);
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
-    assert!(output.of_kind("RollbackStarted").is_empty());
+    assert_eq!(output.of_kind("RollbackStarted"), [] as [Value; 0]);
     ns.assert_all_at("web", "requests.cpu", "25m");
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(ns.holder("web"), None);
@@ -108,7 +108,7 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     assert!(result["message"].as_str().unwrap().contains("query failed 4 times in a row"), "{result}");
     let errors = stopped.of_kind("Looked").into_iter().filter(|event| event["look"]["outcome"]["outcome"] == "Error");
     assert_eq!(errors.count(), 4);
-    assert!(stopped.of_kind("RollbackStarted").is_empty());
+    assert_eq!(stopped.of_kind("RollbackStarted"), [] as [Value; 0]);
     let record = ns.record("deployment-web");
     assert!(record.active().is_some() && record.compacted.denied.is_empty(), "{record:?}");
     assert_eq!(ns.count_at("web", "limits.memory", "28Mi"), 1);

@@ -16,7 +16,7 @@ impl TestNamespace {
     pub fn record(&self, workload: &str) -> Record {
         let config_map = self.get(&["configmap", &format!("kapr-{workload}")]);
         let data = config_map["binaryData"].as_object().unwrap();
-        let compacted = data.get("folded").map(decode::<CompactedHistory>).unwrap_or_default();
+        let compacted = data.get("folded").map_or_default(decode::<CompactedHistory>);
         // Each append is stored under `e` and its zero-padded sequence number.
         let mut keys = data.keys().filter(|key| key.starts_with('e')).collect::<Vec<_>>();
         keys.sort();

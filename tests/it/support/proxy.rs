@@ -249,7 +249,7 @@ const EXPIRED: &[u8] = include_bytes!("../../fixtures/wire/expired.pb");
 fn end_watch(response: Response<ProxyBody>, after: Duration, last_event: &'static [u8]) -> Response<ProxyBody> {
     let (parts, body) = response.into_parts();
     let events = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
-    let last = futures::stream::iter(Some(Ok(Bytes::from(last_event))).filter(|_| !last_event.is_empty()));
+    let last = futures::stream::iter((!last_event.is_empty()).then(|| Ok(Bytes::from(last_event))));
     let frames = events.chain(last).map(|chunk| chunk.map(Frame::data));
     Response::from_parts(parts, StreamBody::new(frames).boxed_unsync())
 }

@@ -226,7 +226,7 @@ impl DisturbedRun<'_> {
         let unchanged = self.recording.unchanged_pods().map(|pod| Track::of(self.recording, pod));
         let tracks = Tracks { changed: Track::of(self.recording, self.changed), unchanged: unchanged.collect() };
         let mut players = BTreeMap::<String, Player>::new();
-        for tick in 0.. {
+        for tick in 0..usize::MAX {
             sleep(TICK).await;
             let view = sandbox.view();
             let mut samples = Vec::new();

@@ -265,6 +265,6 @@ async fn a_plan_lists_the_pods_of_each_node_at_most_once(
     let requests = journey.sandbox.requests();
     let lists = requests.iter().filter(|request| request.path == "/api/v1/pods" && !request.is_watch());
     let queries = lists.map(|request| &request.query).filter(|query| !query.contains("nominated")).collect::<Vec<_>>();
-    assert!(!queries.is_empty());
+    assert_ne!(queries, [] as [&String; 0]);
     assert_eq!(queries.len(), queries.iter().collect::<BTreeSet<_>>().len(), "{queries:?}");
 }

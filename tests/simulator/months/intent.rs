@@ -105,9 +105,11 @@ impl Intent {
                 .retain(|(slot, quantity)| before.pods.iter().chain(&after.pods).all(|pod| pod[*slot] != *quantity));
             // A release may have come between a killed command and this one.
             self.wanted.retain(|slot, quantity| run.values.get(slot).is_none_or(|value| value == quantity));
-            self.wanted.extend(
-                Some(run.values.clone()).filter(|_| !was_validated_before && !run.met_an_edit).unwrap_or_default(),
-            );
+            self.wanted.extend(if was_validated_before || run.met_an_edit {
+                Values::default()
+            } else {
+                run.values.clone()
+            });
             return;
         }
         for (slot, quantity) in &run.values {

@@ -317,7 +317,7 @@ impl Cluster {
 
     /// The kubelet restarts a container at once after its first crash, and backs off after the second.
     fn crash(&self, workload: usize) {
-        let pods = self.snapshot(workload).map(|snapshot| snapshot.pods).unwrap_or_default();
+        let pods = self.snapshot(workload).map_or_default(|snapshot| snapshot.pods);
         if let Some(pod) = pods.iter().find(|pod| pod.is_ready) {
             (0..2).for_each(|_| self.sandbox.oom_kill(NAMESPACE, &pod.name));
         }

@@ -91,7 +91,7 @@ impl LastRun {
                 let had_values_before =
                     contains(&before.template, &values) || before.pods.iter().any(|pod| contains(&pod.spec, &values));
                 let earlier = last.take().filter(|last| last.owner == after.uid);
-                let rolled_back = earlier.map(Self::into_rolled_back).unwrap_or_default();
+                let rolled_back = earlier.map_or_default(Self::into_rolled_back);
                 *last = Some(Self {
                     number,
                     owner: after.uid.clone(),

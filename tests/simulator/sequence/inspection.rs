@@ -34,7 +34,7 @@ fn is_same(printed: &Value, actual: &Value) -> bool {
 impl Inspection<'_> {
     /// The disagreements.
     pub fn problems(&self) -> Vec<String> {
-        let mut problems = self.status.map(|status| self.check_status(status)).unwrap_or_default();
+        let mut problems = self.status.map_or_default(|status| self.check_status(status));
         if self.report.is_null() {
             let is_missing = self.run.is_some_and(|run| run.owner == self.now.uid);
             problems.extend(is_missing.then(|| "the report does not list the run".to_owned()));

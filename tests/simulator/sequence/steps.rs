@@ -236,7 +236,7 @@ impl Sequence {
     pub fn command_line(&self, command: &Command) -> (String, String) {
         let references = command.workloads.iter().map(|workload| self.reference(*workload)).collect::<Vec<_>>();
         let (first, all) = (&references[0], references.join(" "));
-        let timeout = command.timeout.map(|seconds| format!(" --timeout {seconds}s")).unwrap_or_default();
+        let timeout = command.timeout.map_or_default(|seconds| format!(" --timeout {seconds}s"));
         let common = "--yes -o json";
         let line = match command.verb {
             Verb::Rollout(rollout) => {
@@ -272,7 +272,7 @@ impl Sequence {
 }
 
 fn startup_flag(startup: Option<Startup>) -> String {
-    startup.map(|mode| format!(" --verify-startup={mode:?}").to_lowercase()).unwrap_or_default()
+    startup.map_or_default(|mode| format!(" --verify-startup={mode:?}").to_lowercase())
 }
 
 impl Pace {
@@ -288,7 +288,7 @@ impl Pace {
 
 impl Rollout {
     fn flags(self) -> String {
-        let persist = self.persist.map(|mode| format!(" --persist={mode:?}").to_lowercase()).unwrap_or_default();
+        let persist = self.persist.map_or_default(|mode| format!(" --persist={mode:?}").to_lowercase());
         let fleet = match self.fleet {
             None => "",
             Some(Fleet::Parallel) => " --parallel 2 --max-failed 1",

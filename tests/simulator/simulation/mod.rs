@@ -305,7 +305,7 @@ impl Simulation {
         if code < 128 {
             result.exit_code = code;
         }
-        let cause = result.cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+        let cause = result.cause.as_ref().map_or_default(|cause| format!(" ({cause})"));
         checker.log(format!("{name} ends with exit code {code}: {}{cause}", result.outcome));
         self.refusal_stops += usize::from(result.outcome == "Refused");
         if result.has_ended() {
@@ -348,7 +348,7 @@ impl Simulation {
         let mut pods =
             checker.owned().iter().map(|(_, pod)| (pod.spec.to_string(), pod.status.to_string())).collect::<Vec<_>>();
         pods.sort();
-        let ending = checker.run.as_ref().map(|run| run.ending.clone()).unwrap_or_default();
+        let ending = checker.run.as_ref().map_or_default(|run| run.ending.clone());
         FinalState { ending, template: checker.workload.template.to_string(), pods }
     }
 }

@@ -61,8 +61,8 @@ impl Shop {
     pub fn assert_untouched(&self) {
         let is_resize = |request: &LoggedRequest| request.is_write() && request.path.ends_with("/resize");
         assert!(!self.sandbox.requests().iter().any(is_resize));
-        assert!(self.list("configmaps").is_empty());
-        assert!(self.list("leases").is_empty());
+        assert_eq!(self.list("configmaps"), [] as [Value; 0]);
+        assert_eq!(self.list("leases"), [] as [Value; 0]);
     }
 
     pub fn leases_are_free(&self) -> bool {

@@ -131,5 +131,5 @@ fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
     running.signal("TERM");
     running.wait().expect(143);
     assert_eq!(ns.pods("web")[0].uid, pods[0].uid);
-    assert!(ns.eviction_requests().is_empty());
+    assert_eq!(ns.eviction_requests(), [] as [Value; 0]);
 }

@@ -55,8 +55,7 @@ impl PersistFixture<'_> {
         let mut containers = lists.into_iter().filter_map(Value::as_array).flatten();
         containers
             .find(|entry| entry["name"] == container)
-            .map(|entry| entry["resources"]["requests"]["cpu"].clone())
-            .unwrap_or_default()
+            .map_or_default(|entry| entry["resources"]["requests"]["cpu"].clone())
     }
 
     /// Performs a write, then checks the CPU requests, the revision annotation, and whether the template changed.

@@ -42,8 +42,8 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
     assert_eq!(shop.get("pods", "db-0")["status"]["phase"], "Running");
 
     shop.start("evict pod/db-0 --mode=drive --yes").end().await.succeeds();
-    assert!(shop.pods("db").is_empty());
-    assert!(shop.list("evictionrequests").is_empty());
+    assert_eq!(shop.pods("db"), [] as [serde_json::Value; 0]);
+    assert_eq!(shop.list("evictionrequests"), [] as [serde_json::Value; 0]);
 }
 
 /// Each of these fails before it starts.

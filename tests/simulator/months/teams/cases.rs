@@ -201,7 +201,7 @@ async fn restart_statements(before: &[Event], in_deploy: &[Event]) -> Vec<String
 
 async fn assert_deploy_is_not_blamed(before: &[Event], in_deploy: &[Event]) {
     let undisturbed = restart_statements(before, &[]).await;
-    assert!(!undisturbed.is_empty());
+    assert_ne!(undisturbed, [] as [String; 0]);
     assert_eq!(restart_statements(before, in_deploy).await, undisturbed);
 }
 

@@ -43,7 +43,7 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2);
     assert_eq!(shop.pod_values("web"), ["requests.cpu=500m"; 3]);
     assert!(shop.pods("web").iter().all(|pod| pod["spec"]["nodeName"] == "node-2"));
-    assert!(shop.list("evictionrequests").is_empty());
+    assert_eq!(shop.list("evictionrequests"), [] as [serde_json::Value; 0]);
 }
 
 /// The step does not pass until the replacement of an evicted pod is ready. Here no node has capacity for it.

@@ -125,7 +125,7 @@ async fn two_responders_run_in_order() {
     let second = stop_after_one(second, "declined").await;
     assert_eq!(turns(&first), ["Begun", "Working", "Done"]);
     assert_eq!([warnings(&first), warnings(&second)].concat(), [""; 0]);
-    assert!(shop.list("pods").is_empty());
+    assert_eq!(shop.list("pods"), [] as [Value; 0]);
     assert_eq!(rejections(&shop, &[409, 422]), [""; 0]);
 }
 

@@ -50,7 +50,7 @@ async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
 
     let pods = shop.kapr(&evict_in("api")).await.output.events_of("Pod");
     let blocked = pods.iter().map(|pod| &pod["blocked"]).rfind(|blocked| blocked.is_object());
-    assert!(!pods.is_empty());
+    assert_ne!(pods, [] as [serde_json::Value; 0]);
     assert_eq!(blocked.map(|blocked| blocked["byUnhealthyPodPolicy"] == true), expected);
 }
 

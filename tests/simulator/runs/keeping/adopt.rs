@@ -79,14 +79,14 @@ async fn a_rollback_keeps_earlier_values_validated() {
 async fn assert_finishes(shop: &Shop, line: &str, outcome: &str) {
     let has_ended = entries(shop, "ended").iter().any(|entry| entry["ending"]["outcome"] == outcome);
     if has_ended {
-        assert!(shop.kapr(RESUME).await.output.events_of("Started").is_empty());
+        assert_eq!(shop.kapr(RESUME).await.output.events_of("Started"), [] as [serde_json::Value; 0]);
     } else {
         assert_eq!(shop.kapr(line).await.succeeds().result()["outcome"], outcome);
         assert!(shop.leases_are_free());
     }
 
     assert!(!has_active_run(shop).await);
-    assert!(admission_objects(shop).is_empty());
+    assert_eq!(admission_objects(shop), [] as [serde_json::Value; 0]);
     assert!(recorded_persistence(shop).await.is_null());
     assert_written_ahead(shop);
 }

@@ -95,7 +95,7 @@ async fn a_policy_that_keeps_values_outlasts_a_failed_deploy() {
     assert_eq!(cpu_after_next_deploy(&shop).await, "150m");
 
     shop.kapr(ADOPT).await.succeeds();
-    assert!(admission_objects(&shop).is_empty());
+    assert_eq!(admission_objects(&shop), [] as [serde_json::Value; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,7 +108,7 @@ async fn a_pending_policy_outlasts_a_failed_deploy() {
     assert_eq!(cpu_after_next_deploy(&shop).await, "150m");
 
     shop.kapr(ADOPT).await.succeeds();
-    assert!(admission_objects(&shop).is_empty());
+    assert_eq!(admission_objects(&shop), [] as [serde_json::Value; 0]);
     assert!(recorded_persistence(&shop).await.is_null());
 }
 

@@ -160,7 +160,7 @@ async fn missing_metrics_hold_the_run_until_it_is_resumed(#[case] fail: fn(&Shop
     assert_eq!(result["outcome"], "Inconclusive");
     assert!(text(&result["message"]).contains(message), "{result:#}");
     assert!(shop.leases_are_free());
-    assert!(entries(&shop, "denied").is_empty());
+    assert_eq!(entries(&shop, "denied"), [] as [Value; 0]);
 
     shop.sandbox.prometheus(|prometheus| prometheus.scraped_until = None);
     shop.sandbox.prometheus(|prometheus| prometheus.mode = PrometheusMode::Normal);
@@ -178,7 +178,7 @@ async fn an_inconclusive_analysis_follows_the_policy(#[case] action: &str, #[cas
     let result = ended.output.result();
     assert_eq!(result["outcome"], outcome);
     assert_eq!(text(&result["cause"]["reason"]), cause);
-    assert!(entries(&shop, "denied").is_empty());
+    assert_eq!(entries(&shop, "denied"), [] as [Value; 0]);
 }
 
 #[rstest]

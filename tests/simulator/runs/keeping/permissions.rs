@@ -41,7 +41,7 @@ async fn assert_resumes_once_allowed(shop: &Shop) {
     shop.sandbox.deny(Vec::new());
     shop.sandbox.intercept(None);
     assert!(has_active_run(shop).await);
-    assert!(entries(shop, "denied").is_empty());
+    assert_eq!(entries(shop, "denied"), [] as [Value; 0]);
 
     assert_eq!(shop.kapr(RESUME).await.succeeds().result()["outcome"], VALIDATED);
     shop.assert_all_at("web", "requests.cpu=150m");

@@ -66,7 +66,7 @@ async fn a_rollback_removes_the_runs_own_policy() {
     shop.kapr(ROLLBACK).await.succeeds();
 
     assert_eq!(cpu_after_next_deploy(&shop).await, "100m");
-    assert!(admission_objects(&shop).is_empty());
+    assert_eq!(admission_objects(&shop), [] as [Value; 0]);
     assert!(recorded_persistence(&shop).await.is_null());
 }
 
@@ -79,7 +79,7 @@ async fn an_abort_restores_the_previous_policy() {
     let mut rollout = shop.spawn(&format!("{ROLLOUT} --requests cpu=200m"));
     rollout.run_for(Duration::from_secs(4)).await;
     rollout.stop(SIGINT).await.exits_with(130);
-    assert!(admission_objects(&shop).is_empty());
+    assert_eq!(admission_objects(&shop), [] as [Value; 0]);
 
     let result = shop.kapr(ABORT).await.output.result();
     assert_eq!(result["outcome"], "Aborted");

@@ -107,7 +107,7 @@ async fn an_unrelated_failure_denies_nothing(
     let result = shop.kapr(&checked_rollout(HARMLESS, mode)).await.exits_with(INCONCLUSIVE).result();
     assert_eq!(result["checks"]["startup"], "notChecked");
     assert!(result["cause"].to_string().contains(reason), "{result:#}");
-    assert!(entries(&shop, "denied").is_empty());
+    assert_eq!(entries(&shop, "denied"), [] as [serde_json::Value; 0]);
     assert_limits(&shop, "128Mi", "128Mi");
 }
 

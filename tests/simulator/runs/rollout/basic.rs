@@ -182,7 +182,7 @@ async fn rollback_after_validation_restores_and_does_not_deny() {
     assert_rolled_back(&output, "Asked");
     assert_eq!(output.events_of("Started")[0]["undoes"], true);
     shop.assert_all_at("web", OLD_CPU);
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [serde_json::Value; 0]);
 }
 
 #[rstest]

@@ -138,7 +138,7 @@ async fn a_deletion_ends_the_run_without_a_denial(#[case] path: &str) {
     shop.sandbox.request("DELETE", path, "application/json", bytes::Bytes::new()).await.unwrap();
 
     assert_rolled_back(&run.end().await.exits_with(3), "WorkloadGone");
-    assert!(entries_of(&shop, "denied").is_empty());
+    assert_eq!(entries_of(&shop, "denied"), [] as [Value; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,7 +165,7 @@ async fn a_full_quota_rolls_back_without_a_denial() {
 
     let output = run.end().await.exits_with(3);
     assert_contains(&assert_rolled_back(&output, "NamespaceLimit")["message"], "exceeded quota");
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [Value; 0]);
     shop.assert_all_at("web", OLD_CPU);
 }
 

@@ -37,7 +37,7 @@ async fn crash_and_finish(prepare: impl AsyncFn() -> Shop, line: &str, expected:
 
         if ending(&shop).is_some() && ending(&shop) != earlier_ending {
             // The last write has ended the run. `resume` finds nothing to do, and leaves the lease to expire.
-            assert!(shop.kapr(RESUME).await.output.events_of("Started").is_empty());
+            assert_eq!(shop.kapr(RESUME).await.output.events_of("Started"), [] as [Value; 0]);
         } else {
             // This resumes the run, or starts it if nothing was recorded.
             assert_eq!(shop.kapr(line).await.output.result()["outcome"], expected.outcome);
@@ -101,7 +101,7 @@ fn selected_pods(write: &LoggedRequest) -> Vec<String> {
 fn assert_baselines(shop: &Shop, cpu: &str) {
     let expected = json!({"app": resources(&VALUES.replace("100m", cpu))});
     let selections = entries_of(shop, "taken");
-    assert!(!selections.is_empty());
+    assert_ne!(selections, [] as [Value; 0]);
     for baseline in selections.iter().flat_map(|entry| entry["blocks"].as_array().unwrap()) {
         assert_eq!(*baseline, expected);
     }

@@ -81,7 +81,7 @@ async fn run_despite_faults(shop: &Shop) -> Duration {
     shop.sandbox.intercept(None);
     assert_eq!(ended.output.result()["outcome"], VALIDATED);
     shop.assert_all_at("web", NEW_CPU);
-    assert!(entries_of(shop, "denied").is_empty());
+    assert_eq!(entries_of(shop, "denied"), [] as [serde_json::Value; 0]);
     assert_eq!(entries_of(shop, "ended").len(), 1);
     assert!(shop.leases_are_free());
     took
@@ -176,7 +176,7 @@ async fn an_outage_during_the_first_write_is_reported_within_5_s() {
 
     run.run_for(Duration::from_secs(5)).await;
 
-    assert!(!waits_for(&run.handle.output(), "Cluster").is_empty());
+    assert_ne!(waits_for(&run.handle.output(), "Cluster"), [] as [serde_json::Value; 0]);
 }
 
 /// A released lease is claimed with a JSON patch. A failed `test` operation in it is retried as a conflict, but these

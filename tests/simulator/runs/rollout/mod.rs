@@ -233,7 +233,7 @@ async fn assert_validates(shop: &Shop, process: Process, value: &str, pods: usiz
     assert_eq!(output.result()["outcome"], VALIDATED);
     shop.assert_all_at("web", value);
     assert_eq!(shop.pods_at("web", value), pods);
-    assert!(entries_of(shop, "denied").is_empty());
+    assert_eq!(entries_of(shop, "denied"), [] as [Value; 0]);
     output
 }
 

@@ -189,6 +189,6 @@ async fn no_takeover_is_requested_for_a_declined_command() {
     let output = shop.kapr(&format!("{RESUME} --supersede")).await.exits_with(7);
 
     assert_contains(&output.events_of("Error")[0]["message"], "run 1 of deployment/web has ended");
-    assert!(entries_of(&shop, "wish").is_empty());
+    assert_eq!(entries_of(&shop, "wish"), [] as [serde_json::Value; 0]);
     assert!(started.elapsed() < Duration::from_secs(5), "there is nothing to wait for");
 }

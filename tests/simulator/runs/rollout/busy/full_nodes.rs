@@ -55,7 +55,7 @@ async fn an_outage_does_not_count_toward_timeouts() {
     run.end().await.succeeds();
     assert_eq!(shop.pods_at("web", OLD_CPU), 2);
     assert_eq!(shop.pods_at("web", TEMPLATE_CPU), 1);
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [Value; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -71,7 +71,7 @@ async fn an_unschedulable_scale_up_pod_does_not_block_the_run() {
     let unscheduled = pods.iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect::<Vec<_>>();
     assert_eq!(unscheduled.len(), 1);
     assert_eq!(shop.pods_at("web", TEMPLATE_CPU), 3);
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [Value; 0]);
 
     // The pod is either ignored or listed in the result.
     let result = ended.output.result();

@@ -93,7 +93,7 @@ async fn an_impossible_rollback_ends_and_lists_the_pods() {
     assert_eq!(tried.collect::<BTreeSet<_>>().len(), 4, "every pod is tried");
     // The failed resizes are cancelled.
     shop.assert_all_at("web", "limits.memory=256Mi");
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [serde_json::Value; 0]);
     assert_eq!(pods_in_state(&result, "NotRestored").len(), 4, "{result}");
     for pod in items(&result["pods"]) {
         assert_contains(&pod["message"], "below current usage");

@@ -51,7 +51,7 @@ async fn a_pod_reverted_while_the_run_is_stopped_is_reported_on_resume() {
     assert_eq!(foreign["name"], pod);
     assert_eq!(shop.pods_at("web", OLD_CPU), 1);
     assert_eq!(shop.pods_at("web", NEW_CPU), 3);
-    assert!(denials(&shop).await.is_empty());
+    assert_eq!(denials(&shop).await, [] as [serde_json::Value; 0]);
 }
 
 #[tokio::test(start_paused = true)]
