@@ -395,7 +395,7 @@ impl From<PlacementError> for CommandError {
                 return Self::usage(error.to_string()).hint("use one of these names in --values-path CONTAINER=PATH");
             }
             PlacementError::ContainerNotInSource { .. } => {
-                "deploy the current manifest first, then validate the values again"
+                "check the container's name; if it is right, deploy the current manifest first, then validate the values again"
             }
             PlacementError::NoBlock { .. } => {
                 "set them by hand; the operator's manual says where this container takes its resources from"

@@ -259,7 +259,7 @@ pub(crate) fn code(text: &str) -> String {
 /// One line, in which every word that a forge could interpret is a code span.
 pub(crate) fn prose(text: &str) -> String {
     let quote = |word: &str| {
-        let bare = word.trim_end_matches(['.', ':', ',', ';']);
+        let bare = word.trim_end_matches(['.', ':', ',', ';', '?']);
         let is_number = bare.parse::<f64>().is_ok();
         // GitLab takes `%1` for a milestone, and GitHub `GH-1` for an issue.
         let stem = bare.trim_end_matches(['%', ')']);
@@ -285,6 +285,7 @@ mod tests {
     #[case("p95 usage 20m + 15%: it stays.", "p95 usage 20m + 15%: it stays.")]
     #[case("@all closes #1, GH-2 %3 :x:", "`@all` closes `#1`, `GH-2` `%3` `:x`:")]
     #[case("</details> [a](b) www.example.com a|b", "`</details>` `[a](b)` `www.example.com` `a¦b`")]
+    #[case("is #1 right? Is @all?", "is `#1` right? Is `@all`?")]
     #[case("a`@all`b", "``a`@all`b``")]
     #[case("run `helm repo add`, or not", "run `helm repo add`, or not")]
     fn text_stays_text(#[case] text: &str, #[case] want: &str) {
