@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::files::{folder, is_gotmpl, is_kustomization};
-use super::identify::{Scope, Source};
+use super::identify::{Basis, Scope};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -50,10 +50,10 @@ impl DeployMethod {
     }
 
     /// For an edit of an Application that nothing syncs.
-    pub(super) fn of_owner(selected: &Source) -> Self {
-        match &selected.resolved.parents[..] {
+    pub(super) fn of_owner(scope: Scope<'_>) -> Self {
+        match &scope.source.resolved.parents[..] {
             // A manifest without a namespace cannot be applied, because only the user knows that of Argo CD.
-            [stage] if json::namespace(&stage.owner).is_some() => {
+            [stage] if json::namespace(&stage.owner).is_some() && can_be_applied(scope, &stage.build) => {
                 let entry = stage.build.label();
                 let is_kustomization = is_kustomization(&entry);
                 let path = if is_kustomization { folder(&entry) } else { &entry }.to_owned();
@@ -83,7 +83,7 @@ impl DeployMethod {
             return Self::SetsImage(image);
         }
         match (leaf, live.release_name()) {
-            (Build::Manifests(manifests), None) if manifests.entries.len() == 1 => {
+            (Build::Manifests(manifests), None) if manifests.entries.len() == 1 && can_be_applied(scope, leaf) => {
                 let entry = manifests.entries[0].as_str();
                 let is_kustomization = is_kustomization(entry);
                 let path = if is_kustomization { folder(entry) } else { entry }.to_owned();
@@ -104,6 +104,12 @@ impl DeployMethod {
             _ => Self::Unknown,
         }
     }
+}
+
+/// Not if the user may have named another environment's files, which would then replace this cluster's objects.
+fn can_be_applied(scope: Scope<'_>, build: &Build) -> bool {
+    let may_be_misnamed = scope.source.basis == Basis::Flag && scope.source.note.is_some();
+    !may_be_misnamed && !scope.subject.catalog.inputs(build).needs_build_flags
 }
 
 /// The longest health check of the Flux Kustomizations whose declaration is among the `changed` files. Flux may sync the

@@ -30,7 +30,7 @@ impl CommitFiles {
             !are_unsynced.is_empty() && !are_unsynced.contains(&false) && !query.live.owners.is_empty();
 
         let method =
-            if needs_only_apply { DeployMethod::of_owner(source) } else { DeployMethod::of(scope, &rendition.leaf) };
+            if needs_only_apply { DeployMethod::of_owner(scope) } else { DeployMethod::of(scope, &rendition.leaf) };
         Delivery { method, health_check: health_check(scope, changed) }
     }
 }

@@ -184,7 +184,7 @@ impl Search<'_> {
             inputs: Arc::new(
                 inputs.chain(scope.subject.override_files(&scope.source.resolved)).chain(declaration).collect(),
             ),
-            deploy: if needs_only_apply { DeployMethod::of_owner(scope.source) } else { DeployMethod::of(scope, leaf) },
+            deploy: if needs_only_apply { DeployMethod::of_owner(scope) } else { DeployMethod::of(scope, leaf) },
             health_check: health_check(scope, &files.keys().cloned().collect()),
             files,
             original_files,

@@ -3,6 +3,7 @@
 use rstest::rstest;
 
 use super::*;
+use crate::repository::deploy::DeployMethod;
 
 const DEV: (&str, &str) = ("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n");
 const NEW_PATCH_FILES: &[&str] = &["prod/kustomization.yaml", "prod/web-resources.yaml"];
@@ -252,4 +253,20 @@ fn a_base_is_left_alone_although_the_other_overlay_hides_it() {
         ("test/kustomization.yaml", "resources: [../base]\nnamespace: shop\n"),
     ]);
     assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified(), None);
+}
+
+#[rstest]
+#[case::own_file("patches: [{path: size.yaml}]\n", true)]
+#[case::file_in_a_subdirectory("patches: [{path: sizes/size.yaml}]\n", true)]
+#[case::own_file_by_a_detour("patches: [{path: ../prod/size.yaml}]\n", true)]
+#[case::file_outside("patches: [{path: ../production/size.yaml}]\n", false)]
+#[ignore = "needs kubectl"]
+fn apply_is_suggested_only_if_kubectl_loads_every_file(#[case] fields: &str, #[case] is_loaded: bool) {
+    let patches = ["prod/size.yaml", "prod/sizes/size.yaml", "production/size.yaml"].map(|file| (file, PATCH));
+    let mut tree = overlay(fields).with(&patches);
+    tree.options.naming.file = Some("prod".to_owned());
+
+    let plain = std::process::Command::new("kubectl").args(["kustomize", "prod"]).current_dir(&tree.directory).output();
+    assert_eq!(plain.unwrap().status.success(), is_loaded);
+    assert_eq!(matches!(tree.place().unwrap().deploy, DeployMethod::KubectlApply { .. }), is_loaded);
 }

@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::by_hand::applied;
 use super::deployed::{AFTER, LONG_BEFORE, commit, manifests, with_level};
 use super::*;
+use crate::repository::deploy::DeployMethod;
 
 /// `eu/web.yaml` has the level `debug`. The live workload and `us/web.yaml` have `info`.
 fn environments() -> WorkTree {
@@ -62,4 +63,14 @@ fn a_value_that_no_source_has_gets_no_note() {
     commit(&mut tree, LONG_BEFORE, "us/web.yaml", &with_level("error"));
 
     assert_eq!(note_on(tree, "eu/web.yaml"), None);
+}
+
+#[rstest]
+#[case::right_file("us/web.yaml", true)]
+#[case::other_environment("eu/web.yaml", false)]
+fn apply_is_suggested_only_if_no_source_fits_better(#[case] file: &str, #[case] is_suggested: bool) {
+    let mut tree = environments();
+    tree.options.naming.file = Some(file.to_owned());
+
+    assert_eq!(matches!(tree.place().unwrap().deploy, DeployMethod::KubectlApply { .. }), is_suggested);
 }
