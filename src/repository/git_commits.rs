@@ -14,7 +14,7 @@ pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"]
 const USUAL_START_BRANCHES: [&str; 6] = ["main", "master", "trunk", "develop", "dev", "staging"];
 
 /// The usual name of the remote from which `origin` was forked.
-const UPSTREAM: &str = "upstream";
+pub(super) const UPSTREAM: &str = "upstream";
 
 /// A remote-tracking branch.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +29,16 @@ pub(crate) struct RemoteBranch {
 pub(crate) struct MainRemote {
     pub name: String,
     pub default_branch: Option<RemoteBranch>,
+    /// The repository of which this remote may be an outdated fork.
+    pub upstream: Option<PossibleUpstream>,
+}
+
+/// What the clone knows about a remote `upstream` that it does not take for the main one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PossibleUpstream {
+    NeverFetched,
+    /// At the last fetch, it lacked commits of the main remote, and had none of its own.
+    Behind,
 }
 
 /// The commits that a branch has taken from another one than it is to be merged into.
@@ -194,13 +204,27 @@ impl Git {
         let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
         let default_branch = self.remote_default(&name).await.ok().flatten();
 
-        if let Some(own) = &default_branch
-            && let Ok(Some(upstream)) = self.remote_default(UPSTREAM).await
-            && self.merge_base(&own.commit, &upstream.commit).await.is_ok_and(|base| base.as_ref() == Some(&own.commit))
-        {
-            return MainRemote { name: UPSTREAM.to_owned(), default_branch };
+        let main = MainRemote { name, default_branch, upstream: None };
+        let Some(own) = &main.default_branch else { return main };
+
+        let Some(upstream) = self.upstream_branch(&own.branch).await else {
+            let url = self.query("config", &["--get", &format!("remote.{UPSTREAM}.url")]).await;
+            return MainRemote { upstream: url.is_ok().then_some(PossibleUpstream::NeverFetched), ..main };
+        };
+
+        match self.merge_base(&own.commit, &upstream.commit).await.ok().flatten() {
+            Some(base) if base == own.commit => MainRemote { name: UPSTREAM.to_owned(), ..main },
+            Some(base) if base == upstream.commit => MainRemote { upstream: Some(PossibleUpstream::Behind), ..main },
+            _ => main,
         }
-        MainRemote { name, default_branch }
+    }
+
+    /// The upstream's branch of that name, or else its default branch.
+    async fn upstream_branch(&self, name: &str) -> Option<RemoteBranch> {
+        match self.remote_branch(UPSTREAM, name).await.ok()? {
+            Some(same_name) => Some(same_name),
+            None => self.remote_default(UPSTREAM).await.ok()?,
+        }
     }
 
     pub(crate) async fn remote_branch(&self, remote: &str, branch: &str) -> Result<Option<RemoteBranch>, GitError> {

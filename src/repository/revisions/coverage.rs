@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use super::DeployedBranch;
 use super::download::FullHistory;
 use super::last_fetch::LastFetch;
+use crate::repository::git_commits::{MainRemote, PossibleUpstream, UPSTREAM};
 use crate::repository::render::tool::Tools;
 
 /// The time in which the deployed commit was the tip of the default branch.
@@ -51,8 +52,27 @@ impl Coverage {
 }
 
 impl DeployedBranch {
-    /// Asks the remote only if the clone may lack a part of the period.
+    /// Asks a remote only if the clone may lack a part of the period.
     pub(crate) fn covering(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
+        let own = self.covering_from_main_remote(period, tools);
+        let may_be_outdated_fork = self.remote.upstream.is_some() && own.branch.has_no_commit_after(period.until);
+        if own.coverage.is_missing() || !may_be_outdated_fork {
+            return own;
+        }
+
+        let remote = MainRemote { name: UPSTREAM.to_owned(), ..self.remote.clone() };
+        match self.of_upstream.get_or_init(|| self.download(tools, &remote).map(Arc::new)) {
+            Some(upstream) if upstream.is_ahead_of(&own.branch) => {
+                upstream.with_coverage(upstream.coverage_since(period.since))
+            }
+            None if self.remote.upstream == Some(PossibleUpstream::NeverFetched) => {
+                own.branch.with_coverage(Coverage::Missing(MissingHistory::NewCommits))
+            }
+            _ => own,
+        }
+    }
+
+    fn covering_from_main_remote(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
         let local = self.local_coverage(period);
         if local == Coverage::Complete {
             return self.with_coverage(local);
@@ -63,13 +83,13 @@ impl DeployedBranch {
             return if may_only_be_behind { self.as_last_fetched(period) } else { self.with_coverage(local) };
         };
 
-        let is_behind = self.ends_before(period.until) && self.cloned_tip() != Some(remote_tip);
+        let is_behind = self.ends_before(period.until) && self.cloned_tip() != Some(&remote_tip);
         if may_only_be_behind && !is_behind {
             return self.with_coverage(Coverage::Complete);
         }
 
-        let downloaded = self.downloaded.get_or_init(|| self.download(tools).map(Arc::new)).as_ref();
-        let has_remote_tip = downloaded.is_some_and(|branch| branch.tip.as_deref() == Some(remote_tip));
+        let downloaded = self.downloaded.get_or_init(|| self.download(tools, &self.remote).map(Arc::new)).as_ref();
+        let has_remote_tip = downloaded.is_some_and(|branch| branch.tip.as_ref() == Some(&remote_tip));
         match downloaded {
             _ if is_behind && !has_remote_tip => {
                 downloaded.unwrap_or(self).with_coverage(Coverage::Missing(MissingHistory::NewCommits))
@@ -123,6 +143,15 @@ impl DeployedBranch {
         self.cloned_tip().is_some_and(|tip| self.commit_at(at).as_deref() == Some(tip))
     }
 
+    fn has_no_commit_after(&self, at: Timestamp) -> bool {
+        self.commit_at(at) == self.tip
+    }
+
+    fn is_ahead_of(&self, other: &Self) -> bool {
+        let Some((own, others)) = self.tip.as_ref().zip(other.tip.as_ref()) else { return false };
+        own != others && self.git(&["merge-base", "--is-ancestor", others, own]).is_some()
+    }
+
     fn coverage_since(&self, at: Timestamp) -> Coverage {
         let is_cut_off = self.is_shallow() && !self.reaches_back_to(at);
         if is_cut_off { Coverage::Missing(MissingHistory::OldCommits) } else { Coverage::Complete }
@@ -131,8 +160,9 @@ impl DeployedBranch {
     /// A clone that fetches all branches has the default one too, but under a name that kapr does not know.
     fn coverage_without_default_branch(&self) -> Coverage {
         let remote = &self.remote.name;
-        let refspecs = self.git(&["config", "--get-all", &format!("remote.{remote}.fetch")]);
-        if refspecs.is_some_and(|all| !all.contains("refs/heads/*") && !all.contains("refs/*")) {
+        let has_remote = self.git(&["config", "--get", &format!("remote.{remote}.url")]).is_some();
+        let refspecs = self.git(&["config", "--get-all", &format!("remote.{remote}.fetch")]).unwrap_or_default();
+        if has_remote && !refspecs.contains("refs/heads/*:refs/remotes/") {
             return Coverage::Missing(MissingHistory::DefaultBranch);
         }
         if self.is_shallow() {
@@ -140,10 +170,12 @@ impl DeployedBranch {
         }
 
         let fetched = self.git(&["for-each-ref", "--count=1", &format!("refs/remotes/{remote}/")]);
-        if fetched.is_none_or(|listed| listed.is_empty()) {
-            return Coverage::Complete;
+        if fetched.is_some_and(|listed| !listed.is_empty()) {
+            return Coverage::Missing(MissingHistory::NameOfDefaultBranch { remote: remote.clone() });
         }
-        Coverage::Missing(MissingHistory::NameOfDefaultBranch { remote: remote.clone() })
+
+        // It has taken only a pull request or a commit. Otherwise the repository has started here.
+        if self.has_fetched() { Coverage::Missing(MissingHistory::DefaultBranch) } else { Coverage::Complete }
     }
 
     fn is_shallow(&self) -> bool {
@@ -157,8 +189,8 @@ impl DeployedBranch {
         self.remote.default_branch.as_ref().map(|default| default.commit.as_str())
     }
 
-    fn download(&self, tools: &Tools) -> Option<Self> {
-        let history = tools.downloads.history.download(tools, &self.root, &self.remote)?;
+    fn download(&self, tools: &Tools, remote: &MainRemote) -> Option<Self> {
+        let history = tools.downloads.history.download(tools, &self.root, remote)?;
         self.extended_to(history.tip.clone(), Some(history))
     }
 

@@ -6,7 +6,7 @@
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -15,6 +15,7 @@ use crate::repository::deploy::HEAD;
 use crate::repository::git::git_in;
 use crate::repository::git_commits::MainRemote;
 use crate::repository::git_remote::{ONLY_OBJECTS, WITHOUT_PROMPTS, listed_commit};
+use crate::repository::memo::Memo;
 use crate::repository::render::private_directory;
 use crate::repository::render::tool::Tools;
 
@@ -24,11 +25,11 @@ const FETCH_PATIENCE: Duration = Duration::from_secs(20);
 /// The file in which git lists the oldest commits of a shallow clone.
 const SHALLOW: &str = "shallow";
 
-/// What the remote has answered. Each request is made at most once for a command.
+/// What each remote has answered, by its name. Each request is made at most once for a command.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteHistory {
-    tip: OnceLock<Option<String>>,
-    full: OnceLock<Option<Arc<FullHistory>>>,
+    tip: Memo<String, Option<String>>,
+    full: Memo<String, Option<Arc<FullHistory>>>,
 }
 
 /// The remote's default branch. Dropping it removes the download.
@@ -40,16 +41,17 @@ pub(super) struct FullHistory {
 
 impl RemoteHistory {
     /// The commit of the remote's default branch. `None` if the request is not allowed, or fails.
-    pub(super) fn tip(&self, tools: &Tools, root: &Path, remote: &MainRemote) -> Option<&str> {
+    pub(super) fn tip(&self, tools: &Tools, root: &Path, remote: &MainRemote) -> Option<String> {
         if tools.is_offline || !tools.fetches_history {
             return None;
         }
-        self.tip.get_or_init(|| list_tip(tools, root, remote)).as_deref()
+        self.tip.get_or_compute(remote.name.clone(), || list_tip(tools, root, remote))
     }
 
     pub(super) fn download(&self, tools: &Tools, root: &Path, remote: &MainRemote) -> Option<Arc<FullHistory>> {
         let tip = self.tip(tools, root, remote)?;
-        self.full.get_or_init(|| FullHistory::fetch(tools, root, &remote.name, tip).map(Arc::new)).clone()
+        self.full
+            .get_or_compute(remote.name.clone(), || FullHistory::fetch(tools, root, &remote.name, &tip).map(Arc::new))
     }
 }
 

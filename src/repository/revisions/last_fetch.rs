@@ -3,17 +3,19 @@
 //! The reflog has the time of a clone, and of a fetch or push that has moved the branch. A fetch without new commits
 //! only rewrites the file `FETCH_HEAD`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
 use super::DeployedBranch;
-use crate::repository::deploy::HEAD;
 use crate::repository::remote_url::repository_path;
 
 /// How the reflog begins the reason for an update that has come from the remote.
 const CONTACTS: [&str; 3] = ["fetch", "pull", "update by push"];
 const CLONED_FROM: &str = "clone: from ";
+
+const FETCH_HEAD: &str = "FETCH_HEAD";
 
 /// Files that git creates with a clone, and that a fetch leaves alone.
 const FIRST_FILES: [&str; 4] = ["config", "description", "info/exclude", "HEAD"];
@@ -28,8 +30,15 @@ pub(super) enum LastFetch {
     Undated,
 }
 
-struct ReflogEntry {
+/// A line of `FETCH_HEAD`.
+struct Fetched {
     commit: String,
+    /// Such as `branch 'main'`. It is empty for the remote's `HEAD`.
+    name: String,
+    repository: String,
+}
+
+struct ReflogEntry {
     at: Timestamp,
     reason: String,
 }
@@ -39,21 +48,27 @@ impl DeployedBranch {
         self.last_fetches.get_or_compute(at, || self.read_last_fetch(at).unwrap_or(LastFetch::Undated))
     }
 
+    /// Whether the last fetch has taken anything from the remote.
+    pub(super) fn has_fetched(&self) -> bool {
+        let Some(repository) = self.remote_repository() else { return false };
+
+        let directories = self.git_directories().unwrap_or_default();
+        let mut fetched = directories.iter().flat_map(|directory| last_fetched(&directory.join(FETCH_HEAD)));
+        fetched.any(|one| one.repository == repository)
+    }
+
     fn read_last_fetch(&self, at: Timestamp) -> Option<LastFetch> {
         let branch = &self.remote.default_branch.as_ref()?.branch;
-        let url = self.git(&["remote", "get-url", "--", &self.remote.name])?;
-        let repository = repository_path(&url);
-
-        let updated = self.reflog_after(branch, at).filter(ReflogEntry::is_contact);
-        let cloned = self.reflog_after(HEAD, at).filter(|entry| entry.is_clone_of(&repository));
-        let mut tips = updated.into_iter().chain(cloned).map(|entry| entry.commit).collect::<Vec<_>>();
+        let repository = self.remote_repository()?;
+        let mut tips = Vec::from_iter(self.tip_received_after(branch, at));
 
         let directories = self.git_directories()?;
         let has_own_times = directories.iter().any(|directory| existed_at(directory, at));
         if has_own_times {
-            let files = directories.iter().map(|directory| directory.join("FETCH_HEAD"));
+            let files = directories.iter().map(|directory| directory.join(FETCH_HEAD));
             let recent = files.filter(|file| modified_at(file).is_some_and(|fetched| fetched > at));
-            tips.extend(recent.filter_map(|file| fetched_commit(&file, branch, &repository)));
+            let fetched = recent.flat_map(|file| last_fetched(&file)).filter(|one| one.repository == repository);
+            tips.extend(fetched.filter(|one| one.name == format!("branch '{branch}'")).map(|one| one.commit));
         }
 
         if tips.is_empty() {
@@ -62,13 +77,43 @@ impl DeployedBranch {
         Some(LastFetch::Later(tips))
     }
 
-    /// The last update of a remote-tracking branch, if it was after that time.
-    fn reflog_after(&self, branch: &str, at: Timestamp) -> Option<ReflogEntry> {
+    /// The commit of the remote-tracking branch, if the reflog shows that the remote had it after that time.
+    fn tip_received_after(&self, branch: &str, at: Timestamp) -> Option<String> {
         let reference = format!("refs/remotes/{}/{branch}", self.remote.name);
-        let options = ["--walk-reflogs", "--max-count=1", "--no-show-signature", "--date=unix", "--format=%H %gD %gs"];
-        let line = self.git(&[&["log"][..], &options, &[&reference, "--"]].concat())?;
+        let update = self.last_reflog_entry(&reference, "");
+        if update.as_ref().is_some_and(|update| update.has_other_source_than(branch)) {
+            return None;
+        }
 
-        ReflogEntry::parse(line.trim_end()).filter(|entry| entry.at > at)
+        let is_updated = update.is_some_and(|update| update.at > at && update.is_contact());
+        if !is_updated && !self.is_cloned_after(at) {
+            return None;
+        }
+
+        Some(self.git(&["show-ref", "--verify", "--hash", &reference])?.trim().to_owned())
+    }
+
+    fn is_cloned_after(&self, at: Timestamp) -> bool {
+        let Some(clone) = self.last_reflog_entry("main-worktree/HEAD", CLONED_FROM) else { return false };
+        let origin = clone.reason.strip_prefix(CLONED_FROM).map(repository_path);
+
+        // The reflog has the URL as it was typed, before `insteadOf`.
+        let typed = self.git(&["config", "--get", &format!("remote.{}.url", self.remote.name)]);
+        let is_of_remote = origin == typed.as_deref().map(repository_path) || origin == self.remote_repository();
+
+        clone.at > at && origin.is_some() && is_of_remote
+    }
+
+    fn last_reflog_entry(&self, reference: &str, reason: &str) -> Option<ReflogEntry> {
+        let options = ["--walk-reflogs", "--max-count=1", "--no-show-signature", "--date=unix", "--format=%gD %gs"];
+        let filter = format!("--grep-reflog=^{reason}");
+        let line = self.git(&[&["log"][..], &options, &["--basic-regexp", &filter, reference, "--"]].concat())?;
+
+        ReflogEntry::parse(line.trim_end())
+    }
+
+    fn remote_repository(&self) -> Option<String> {
+        Some(repository_path(&self.git(&["remote", "get-url", "--", &self.remote.name])?))
     }
 
     /// Each linked work tree has its own `FETCH_HEAD`.
@@ -79,32 +124,53 @@ impl DeployedBranch {
 }
 
 impl ReflogEntry {
-    /// Reads `COMMIT REFERENCE@{SECONDS} REASON`.
+    /// Reads `REFERENCE@{SECONDS} REASON`.
     fn parse(line: &str) -> Option<Self> {
-        let (commit, rest) = line.split_once(' ')?;
-        let (seconds, reason) = rest.split_once("@{")?.1.split_once("} ")?;
+        let (seconds, reason) = line.split_once("@{")?.1.split_once("} ")?;
         let at = Timestamp::from_second(seconds.parse().ok()?).ok()?;
 
-        Some(Self { commit: commit.to_owned(), at, reason: reason.to_owned() })
+        Some(Self { at, reason: reason.to_owned() })
     }
 
     fn is_contact(&self) -> bool {
         CONTACTS.iter().any(|contact| self.reason.starts_with(contact))
     }
 
-    fn is_clone_of(&self, repository: &str) -> bool {
-        self.reason.strip_prefix(CLONED_FROM).is_some_and(|url| repository_path(url) == repository)
+    /// A CI job fetches its own commit into the branch, as in `fetch origin +ID:refs/remotes/origin/main: storing ref`.
+    fn has_other_source_than(&self, branch: &str) -> bool {
+        let refspecs = self.reason.split(' ').filter_map(|word| word.trim_end_matches(':').split_once(':'));
+        let mut own = refspecs.filter(|(_, destination)| destination.ends_with(&format!("/{branch}")));
+
+        own.any(|(source, _)| source.trim_start_matches('+').trim_start_matches("refs/heads/") != branch)
     }
 }
 
-/// Each line of `FETCH_HEAD` has a commit, a flag and `branch 'NAME' of URL`, with tabs between them.
-fn fetched_commit(fetch_head: &Path, branch: &str, repository: &str) -> Option<String> {
-    let text = std::fs::read_to_string(fetch_head).ok()?;
-    let separator = format!("\tbranch '{branch}' of ");
+impl Fetched {
+    /// Reads the commit, a flag and `NAME of URL`, with tabs between them.
+    fn parse(line: &str) -> Option<Self> {
+        let [commit, _, description] = line.splitn(3, '\t').collect::<Vec<_>>()[..] else { return None };
+        let (name, url) = description.split_once(" of ").unwrap_or(("", description));
 
-    let mut lines = text.lines().filter_map(|line| line.split_once(&separator));
-    let (start, _) = lines.find(|(_, url)| repository_path(url) == repository)?;
-    start.split('\t').next().map(str::to_owned)
+        Some(Self { commit: commit.to_owned(), name: name.to_owned(), repository: repository_path(url) })
+    }
+}
+
+/// `git fetch --append` keeps the older lines, which end where a name is repeated.
+fn last_fetched(fetch_head: &Path) -> Vec<Fetched> {
+    let text = std::fs::read_to_string(fetch_head).unwrap_or_default();
+
+    let mut seen = BTreeSet::new();
+    let mut last = Vec::new();
+    for fetched in text.lines().filter_map(Fetched::parse) {
+        let key = (fetched.name.clone(), fetched.repository.clone());
+        if seen.contains(&key) {
+            seen.clear();
+            last.clear();
+        }
+        seen.insert(key);
+        last.push(fetched);
+    }
+    last
 }
 
 fn existed_at(git_directory: &Path, at: Timestamp) -> bool {

@@ -14,6 +14,7 @@ mod deployed;
 mod downloads;
 mod followed;
 mod followers;
+mod forks;
 mod generators;
 mod helm;
 mod helm_charts;
@@ -94,7 +95,7 @@ impl WorkTree {
         let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
         let directory = tempfile::tempdir().unwrap();
-        let remote = git_commits::MainRemote { name: "origin".to_owned(), default_branch: None };
+        let remote = git_commits::MainRemote { name: "origin".to_owned(), ..Default::default() };
         Self { directory, names, tools, live, remotes, options, workload_name: "web", remote }.with(files)
     }
 

@@ -8,8 +8,11 @@ use super::followed::{CHANGE, DEPLOY, Outcome, doubted, helmfile, outcome, plain
 use super::shallow::{REMOTE, drop_unreachable_commits, without_remote};
 use super::*;
 
+/// What the reflog says after a rerun of an old CI job.
+const PINNED: &str = "fetch --no-tags origin +1a2b3c:refs/remotes/origin/main: forced-update";
+
 /// Gives all commits to a remote of that name, and then takes the last ones from the clone.
-fn with_remote(mut tree: WorkTree, name: &str, lacking: usize) -> WorkTree {
+pub(super) fn with_remote(mut tree: WorkTree, name: &str, lacking: usize) -> WorkTree {
     git(&tree, AFTER, &["clone", "--quiet", "--bare", "--no-local", ".", REMOTE]);
     git(&tree, AFTER, &["-C", REMOTE, "branch", "--move", "--force", "main"]);
     git(&tree, AFTER, &["remote", "add", name, REMOTE]);
@@ -21,20 +24,20 @@ fn with_remote(mut tree: WorkTree, name: &str, lacking: usize) -> WorkTree {
     tree
 }
 
-fn behind(tree: WorkTree, lacking: usize) -> WorkTree {
+pub(super) fn behind(tree: WorkTree, lacking: usize) -> WorkTree {
     let mut tree = with_remote(tree, "origin", lacking);
     publish(&mut tree);
     tree
 }
 
 /// Only `us/web.yaml` has the live setting, until the last commit gives `eu/web.yaml` this level before the deploy.
-fn changed_to(level: &str) -> WorkTree {
+pub(super) fn changed_to(level: &str) -> WorkTree {
     let mut tree = manifests(LONG_BEFORE);
     commit(&mut tree, BEFORE, "eu/web.yaml", &with_level(level));
     tree
 }
 
-fn offline(mut tree: WorkTree) -> WorkTree {
+pub(super) fn offline(mut tree: WorkTree) -> WorkTree {
     tree.tools.is_offline = true;
     tree
 }
@@ -130,9 +133,15 @@ fn a_copy_does_not_make_an_old_fetch_new() {
 #[case::a_fetch(AFTER, "main", "fetch origin: fast-forward", verified("us"))]
 #[case::a_pull(AFTER, "main", "pull: fast-forward", verified("us"))]
 #[case::a_push(AFTER, "main", "update by push", verified("us"))]
-#[case::a_clone(AFTER, "HEAD", "clone: from .git/remote", verified("us"))]
+#[case::a_named_branch(
+    AFTER,
+    "main",
+    "fetch origin +refs/heads/main:refs/remotes/origin/main: storing ref",
+    verified("us")
+)]
+#[case::all_branches(AFTER, "main", "fetch origin +refs/heads/*:refs/remotes/origin/*: storing ref", verified("us"))]
+#[case::a_pinned_commit(AFTER, "main", PINNED, doubted("us"))]
 #[case::an_early_push(BEFORE, "main", "update by push", doubted("us"))]
-#[case::a_clone_of_another_clone(AFTER, "HEAD", "clone: from ../old", doubted("us"))]
 #[case::a_renamed_remote(AFTER, "main", "remote: renamed refs/remotes/old/main", doubted("us"))]
 #[case::a_new_default_branch(AFTER, "HEAD", "remote set-head", doubted("us"))]
 fn the_reflog_dates_the_tip(#[case] date: &str, #[case] name: &str, #[case] reason: &str, #[case] want: Outcome) {
@@ -141,6 +150,38 @@ fn the_reflog_dates_the_tip(#[case] date: &str, #[case] name: &str, #[case] reas
 
     git(&tree, date, &["update-ref", &reference, "HEAD~1"]);
     git(&tree, date, &["update-ref", "-m", reason, &reference, "HEAD"]);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+#[rstest]
+#[case::of_the_remote(AFTER, REMOTE, "remote set-head", verified("us"))]
+#[case::with_a_renamed_remote(AFTER, REMOTE, "remote: renamed refs/remotes/old/main", verified("us"))]
+#[case::by_an_alias(AFTER, "alias/remote", "remote set-head", verified("us"))]
+#[case::from_before_the_deploy(BEFORE, REMOTE, "remote set-head", doubted("us"))]
+#[case::of_another_clone(AFTER, "../old", "remote set-head", doubted("us"))]
+#[case::that_was_set_back(AFTER, REMOTE, PINNED, doubted("us"))]
+fn a_new_clone_is_current(#[case] date: &str, #[case] url: &str, #[case] last_update: &str, #[case] want: Outcome) {
+    let tree = offline(behind(changed_to("error"), 0));
+    git(&tree, date, &["config", "url..git/.insteadOf", "alias/"]);
+    git(&tree, date, &["remote", "set-url", "origin", "alias/remote"]);
+    git(&tree, date, &["update-ref", "-m", &format!("clone: from {url}"), "HEAD", "HEAD"]);
+
+    git(&tree, AFTER, &["update-ref", "refs/remotes/origin/main", "HEAD~1"]);
+    git(&tree, AFTER, &["update-ref", "-m", last_update, "refs/remotes/origin/main", "HEAD"]);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+#[rstest]
+#[case::another_branch("other", doubted("us"))]
+#[case::the_default_branch("main", verified("us"))]
+fn an_appended_fetch_renews_only_its_own_branch(#[case] branch: &str, #[case] want: Outcome) {
+    let tree = offline(behind(changed_to("error"), 0));
+    git(&tree, BEFORE, &["-C", REMOTE, "branch", "other"]);
+    fetch(&tree, BEFORE, &[]);
+
+    fetch(&tree, AFTER, &["--append", "origin", branch]);
 
     assert_eq!(outcome(&tree), want);
 }
@@ -239,20 +280,6 @@ fn an_outdated_checkout_may_have_been_deployed() {
     assert_eq!(outcome(&tree), Outcome::Asked);
 }
 
-#[rstest]
-#[case::without_commits_of_its_own("HEAD~1", "upstream")]
-#[case::with_commits_of_its_own("HEAD", "origin")]
-#[tokio::test]
-async fn a_fork_stands_for_its_upstream(#[case] origin: &str, #[case] want: &str) {
-    let tree = manifests(BEFORE);
-    git(&tree, AFTER, &["remote", "add", "origin", "fork"]);
-    git(&tree, AFTER, &["update-ref", "refs/remotes/origin/main", origin]);
-    git(&tree, AFTER, &["update-ref", "refs/remotes/upstream/main", "HEAD~1"]);
-
-    let repository = git::Git::open(tree.directory.path()).await.unwrap();
-    assert_eq!(repository.known_remote().await.name, want);
-}
-
 /// The clone has the remote's branch `other`, and does not know which one is the default.
 #[rstest]
 #[case::a_single_branch("origin", "other")]
@@ -265,4 +292,29 @@ fn a_clone_of_another_branch_gets_the_default_one(#[case] name: &str, #[case] tr
     assert_eq!(outcome(&tree), Outcome::Asked);
 
     assert_eq!(outcome(&offline(tree)), doubted("us"));
+}
+
+/// None of these clones has a remote-tracking branch.
+#[rstest]
+#[case::a_pull_request(&["fetch", "--quiet", "origin", "refs/pull/1/head"])]
+#[case::a_bare_clone(&["config", "--unset", "remote.origin.fetch"])]
+#[case::a_mirror(&["config", "remote.origin.fetch", "+refs/*:refs/*"])]
+fn a_checkout_of_one_commit_gets_the_default_branch(#[case] command: &[&str]) {
+    for (level, want) in [("info", Outcome::Asked), ("error", verified("us"))] {
+        let tree = with_remote(changed_to(level), "origin", 1);
+        git(&tree, AFTER, &["-C", REMOTE, "update-ref", "refs/pull/1/head", "main~1"]);
+        git(&tree, AFTER, command);
+        assert_eq!(outcome(&tree), want);
+
+        assert_eq!(outcome(&offline(tree)), doubted("us"));
+    }
+}
+
+#[test]
+fn a_repository_that_has_taken_nothing_from_its_remote_needs_none() {
+    let tree = changed_to("error");
+    git(&tree, AFTER, &["remote", "add", "origin", ".git/not-created-yet"]);
+    git(&tree, AFTER, &["fetch", "--quiet", ".", "HEAD"]);
+
+    assert_eq!(outcome(&tree), verified("us"));
 }

@@ -1,0 +1,96 @@
+//! `origin` may be a fork that lacks the commit that was deployed from its upstream.
+
+use rstest::rstest;
+
+use super::deployed::{AFTER, BEFORE, git, manifests};
+use super::followed::{Outcome, doubted, outcome, verified};
+use super::shallow::{REMOTE, without_remote};
+use super::stale::{changed_to, with_remote};
+use super::*;
+
+const FORK: &str = ".git/fork";
+
+/// The clone and its `origin` lack the last commit of `upstream`, which was never fetched.
+fn fork(level: &str, default_branch: &str) -> WorkTree {
+    let tree = with_remote(changed_to(level), "upstream", 1);
+    git(&tree, AFTER, &["-C", REMOTE, "branch", "--move", "--force", default_branch]);
+    git(&tree, AFTER, &["branch", "--move", "--force", default_branch]);
+
+    git(&tree, AFTER, &["clone", "--quiet", "--bare", "--no-local", ".", FORK]);
+    git(&tree, AFTER, &["remote", "add", "origin", FORK]);
+    git(&tree, AFTER, &["fetch", "--quiet", "origin"]);
+    git(&tree, AFTER, &["remote", "set-head", "origin", default_branch]);
+    tree
+}
+
+async fn outcome_in(mut tree: WorkTree) -> Outcome {
+    tree.remote = git::Git::open(tree.directory.path()).await.unwrap().known_remote().await;
+    outcome(&tree)
+}
+
+#[rstest]
+#[case::without_commits_of_its_own("HEAD~1", "upstream")]
+#[case::with_commits_of_its_own("HEAD", "origin")]
+#[tokio::test]
+async fn a_fork_stands_for_its_upstream(#[case] origin: &str, #[case] want: &str) {
+    let tree = manifests(BEFORE);
+    git(&tree, AFTER, &["remote", "add", "origin", "fork"]);
+    git(&tree, AFTER, &["update-ref", "refs/remotes/origin/main", origin]);
+    git(&tree, AFTER, &["update-ref", "refs/remotes/upstream/main", "HEAD~1"]);
+
+    let repository = git::Git::open(tree.directory.path()).await.unwrap();
+    assert_eq!(repository.known_remote().await.name, want);
+}
+
+#[rstest]
+#[case::with_the_live_level("info", Outcome::Asked)]
+#[case::with_another_level("error", verified("us"))]
+#[tokio::test]
+async fn the_upstream_adds_its_commits(
+    #[case] level: &str,
+    #[case] want: Outcome,
+    #[values("main", "develop")] default_branch: &str,
+    #[values(true, false)] is_fetched: bool,
+) {
+    let tree = fork(level, default_branch);
+    if is_fetched {
+        git(&tree, AFTER, &["fetch", "--quiet", "upstream"]);
+    }
+
+    assert_eq!(outcome_in(tree).await, want);
+}
+
+/// Such as the template from which the repository was created.
+#[tokio::test]
+async fn an_upstream_that_lacks_the_commits_of_the_fork_is_not_deployed() {
+    let tree = fork("info", "main");
+    git(&tree, BEFORE, &["commit", "--quiet", "--allow-empty", "--message", "Start a project"]);
+    git(&tree, AFTER, &["push", "--quiet", "origin", "main"]);
+
+    assert_eq!(outcome_in(tree).await, verified("us"));
+}
+
+#[rstest]
+#[case::last_commit_before_the_deploy(BEFORE, doubted("us"))]
+#[case::last_commit_after_the_deploy(AFTER, verified("us"))]
+#[tokio::test]
+async fn a_silent_upstream_matters_only_if_the_fork_may_be_behind(#[case] date: &str, #[case] want: Outcome) {
+    let tree = without_remote(fork("error", "main"));
+    git(&tree, date, &["commit", "--quiet", "--allow-empty", "--message", "Change nothing"]);
+    git(&tree, AFTER, &["push", "--quiet", "origin", "main"]);
+
+    assert_eq!(outcome_in(tree).await, want);
+}
+
+/// The fork was synchronized after the last fetch of its upstream. It looks as if it had commits of its own.
+#[rstest]
+#[case::with_an_answer(false, Outcome::Asked)]
+#[case::without_an_answer(true, verified("us"))]
+#[tokio::test]
+async fn an_upstream_that_was_behind_may_be_ahead_by_now(#[case] is_silent: bool, #[case] want: Outcome) {
+    let tree = fork(if is_silent { "error" } else { "info" }, "main");
+    git(&tree, AFTER, &["update-ref", "refs/remotes/upstream/main", "HEAD~1"]);
+    let tree = if is_silent { without_remote(tree) } else { tree };
+
+    assert_eq!(outcome_in(tree).await, want);
+}
