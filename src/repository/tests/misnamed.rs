@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::by_hand::applied;
 use super::deployed::{AFTER, LONG_BEFORE, commit, manifests, with_level};
+use super::stale::{behind, changed_to, offline};
 use super::*;
 use crate::repository::deploy::DeployMethod;
 
@@ -28,6 +29,13 @@ fn a_source_that_fits_better_is_named() {
         "us/web.yaml fits the cluster better than eu/web.yaml in containers[log].env[LEVEL]; \
          if this cluster deploys it, name it with --file"
     );
+}
+
+#[test]
+fn an_outdated_clone_recommends_no_other_source() {
+    let note = note_on(offline(behind(changed_to("info"), 1)), "eu/web.yaml").unwrap();
+
+    assert!(note.ends_with("env[LEVEL], but this clone may lack the deployed commit"), "{note}");
 }
 
 #[test]

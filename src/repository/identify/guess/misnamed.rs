@@ -7,6 +7,7 @@ use super::declaration_check::field_list;
 use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::Mismatch;
 use super::unowned::unowned_pipelines;
+use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
@@ -39,9 +40,12 @@ pub(crate) fn better_source_note(sought: Sought<'_>, snapshot: Snapshot<'_>, nam
 
         let rival = pipeline.label();
         let fields = field_list(&own.fields() - &other.fields());
-        Some(format!(
-            "{rival} fits the cluster better than {origin} in {fields}; if this cluster deploys it, name it with --file"
-        ))
+        let ending = if DeployHistory::of(subject).coverage().is_missing() {
+            ", but this clone may lack the deployed commit"
+        } else {
+            "; if this cluster deploys it, name it with --file"
+        };
+        Some(format!("{rival} fits the cluster better than {origin} in {fields}{ending}"))
     })
 }
 
