@@ -24,7 +24,7 @@ pub(crate) struct RemoteBranch {
     pub commit: String,
 }
 
-/// The default branch as the clone knows it, and the name of the remote that may have more of it.
+/// The default branch as the clone knows it, and the remotes that may have more of it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MainRemote {
     pub name: String,
@@ -33,12 +33,13 @@ pub(crate) struct MainRemote {
     pub upstream: Option<PossibleUpstream>,
 }
 
-/// What the clone knows about a remote `upstream` that it does not take for the main one.
+/// What the clone knows about the remote `upstream`, unless that has diverged from the main remote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PossibleUpstream {
-    NeverFetched,
-    /// At the last fetch, it lacked commits of the main remote, and had none of its own.
-    Behind,
+    /// It had all commits of the main remote, or was never fetched.
+    MayBeAhead,
+    /// It lacked commits of the main remote, as a template does. So does an upstream that was fetched long ago.
+    WasBehind,
 }
 
 /// The commits that a branch has taken from another one than it is to be merged into.
@@ -199,23 +200,25 @@ impl Git {
         Ok(remotes[0].to_owned())
     }
 
-    /// If the main remote is a fork without commits of its own, its `upstream` has the newer ones.
     pub(super) async fn known_remote(&self) -> MainRemote {
         let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
         let default_branch = self.remote_default(&name).await.ok().flatten();
 
-        let main = MainRemote { name, default_branch, upstream: None };
-        let Some(own) = &main.default_branch else { return main };
-
-        let Some(upstream) = self.upstream_branch(&own.branch).await else {
-            let url = self.query("config", &["--get", &format!("remote.{UPSTREAM}.url")]).await;
-            return MainRemote { upstream: url.is_ok().then_some(PossibleUpstream::NeverFetched), ..main };
+        let upstream = match &default_branch {
+            Some(own) if name != UPSTREAM => self.possible_upstream(own).await,
+            _ => None,
         };
+        MainRemote { name, default_branch, upstream }
+    }
 
-        match self.merge_base(&own.commit, &upstream.commit).await.ok().flatten() {
-            Some(base) if base == own.commit => MainRemote { name: UPSTREAM.to_owned(), ..main },
-            Some(base) if base == upstream.commit => MainRemote { upstream: Some(PossibleUpstream::Behind), ..main },
-            _ => main,
+    async fn possible_upstream(&self, own: &RemoteBranch) -> Option<PossibleUpstream> {
+        self.query("config", &["--get", &format!("remote.{UPSTREAM}.url")]).await.ok()?;
+        let Some(upstream) = self.upstream_branch(&own.branch).await else { return Some(PossibleUpstream::MayBeAhead) };
+
+        match self.merge_base(&own.commit, &upstream.commit).await.ok()?? {
+            base if base == own.commit => Some(PossibleUpstream::MayBeAhead),
+            base if base == upstream.commit => Some(PossibleUpstream::WasBehind),
+            _ => None,
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) enum MissingHistory {
     FetchSinceDeploy,
     /// The same, but the clone may be a copy, whose files do not show when it was fetched.
     TimeOfFetch,
+    /// The main remote may be a fork, and its upstream has not told its tip.
+    Upstream,
     NameOfDefaultBranch {
         remote: String,
     },
@@ -54,25 +56,39 @@ impl Coverage {
 impl DeployedBranch {
     /// Asks a remote only if the clone may lack a part of the period.
     pub(crate) fn covering(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
-        let own = self.covering_from_main_remote(period, tools);
-        let may_be_outdated_fork = self.remote.upstream.is_some() && own.branch.has_no_commit_after(period.until);
-        if own.coverage.is_missing() || !may_be_outdated_fork {
+        let own = self.covering_from_remote(period, tools);
+        let Some(upstream) = self.remote.upstream.filter(|_| own.branch.has_no_commit_after(period.until)) else {
+            return own;
+        };
+
+        let of_upstream = self.following_upstream().covering_from_remote(period, tools);
+        if of_upstream.branch.is_ahead_of(&own.branch) {
+            let coverage = if own.coverage.is_missing() { own.coverage } else { of_upstream.coverage };
+            return CoveringBranch { branch: of_upstream.branch, coverage };
+        }
+
+        let has_answered = !of_upstream.coverage.is_missing() || of_upstream.branch.full_history.is_some();
+        if has_answered || own.coverage.is_missing() || upstream == PossibleUpstream::WasBehind {
             return own;
         }
-
-        let remote = MainRemote { name: UPSTREAM.to_owned(), ..self.remote.clone() };
-        match self.of_upstream.get_or_init(|| self.download(tools, &remote).map(Arc::new)) {
-            Some(upstream) if upstream.is_ahead_of(&own.branch) => {
-                upstream.with_coverage(upstream.coverage_since(period.since))
-            }
-            None if self.remote.upstream == Some(PossibleUpstream::NeverFetched) => {
-                own.branch.with_coverage(Coverage::Missing(MissingHistory::NewCommits))
-            }
-            _ => own,
-        }
+        own.branch.with_coverage(Coverage::Missing(MissingHistory::Upstream))
     }
 
-    fn covering_from_main_remote(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
+    /// The same branch, which asks the upstream for further commits.
+    fn following_upstream(&self) -> &Arc<Self> {
+        self.following_upstream.get_or_init(|| {
+            Arc::new(Self {
+                root: self.root.clone(),
+                checkout: self.checkout.clone(),
+                tip: self.tip.clone(),
+                remote: MainRemote { name: UPSTREAM.to_owned(), upstream: None, ..self.remote.clone() },
+                contents: self.contents.clone(),
+                ..Self::default()
+            })
+        })
+    }
+
+    fn covering_from_remote(self: &Arc<Self>, period: Period, tools: &Tools) -> CoveringBranch {
         let local = self.local_coverage(period);
         if local == Coverage::Complete {
             return self.with_coverage(local);
@@ -88,7 +104,7 @@ impl DeployedBranch {
             return self.with_coverage(Coverage::Complete);
         }
 
-        let downloaded = self.downloaded.get_or_init(|| self.download(tools, &self.remote).map(Arc::new)).as_ref();
+        let downloaded = self.downloaded.get_or_init(|| self.download(tools).map(Arc::new)).as_ref();
         let has_remote_tip = downloaded.is_some_and(|branch| branch.tip.as_ref() == Some(&remote_tip));
         match downloaded {
             _ if is_behind && !has_remote_tip => {
@@ -189,8 +205,8 @@ impl DeployedBranch {
         self.remote.default_branch.as_ref().map(|default| default.commit.as_str())
     }
 
-    fn download(&self, tools: &Tools, remote: &MainRemote) -> Option<Self> {
-        let history = tools.downloads.history.download(tools, &self.root, remote)?;
+    fn download(&self, tools: &Tools) -> Option<Self> {
+        let history = tools.downloads.history.download(tools, &self.root, &self.remote)?;
         self.extended_to(history.tip.clone(), Some(history))
     }
 
@@ -220,7 +236,10 @@ impl fmt::Display for MissingHistory {
                 "another source may have been deployed from a commit that this clone lacks; run `git fetch --all`"
             }
             Self::DefaultBranch => {
-                "another source may have been deployed from the default branch, which this clone lacks"
+                "another source may have been deployed from the default branch, which this clone does not track"
+            }
+            Self::Upstream => {
+                "another source may have been deployed from a newer commit of the remote upstream; fetch that remote, or remove it if it no longer exists"
             }
             Self::FetchSinceDeploy => {
                 "this clone shows no fetch since the last deploy, which may have used another source; run `git fetch --all`"

@@ -3,7 +3,6 @@
 //! The reflog has the time of a clone, and of a fetch or push that has moved the branch. A fetch without new commits
 //! only rewrites the file `FETCH_HEAD`.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -36,6 +35,8 @@ struct Fetched {
     /// Such as `branch 'main'`. It is empty for the remote's `HEAD`.
     name: String,
     repository: String,
+    /// The command has named it, or the current branch merges it. git lists these first.
+    is_requested: bool,
 }
 
 struct ReflogEntry {
@@ -53,8 +54,7 @@ impl DeployedBranch {
         let Some(repository) = self.remote_repository() else { return false };
 
         let directories = self.git_directories().unwrap_or_default();
-        let mut fetched = directories.iter().flat_map(|directory| last_fetched(&directory.join(FETCH_HEAD)));
-        fetched.any(|one| one.repository == repository)
+        directories.iter().any(|directory| !last_fetched(&directory.join(FETCH_HEAD), &repository).is_empty())
     }
 
     fn read_last_fetch(&self, at: Timestamp) -> Option<LastFetch> {
@@ -67,7 +67,7 @@ impl DeployedBranch {
         if has_own_times {
             let files = directories.iter().map(|directory| directory.join(FETCH_HEAD));
             let recent = files.filter(|file| modified_at(file).is_some_and(|fetched| fetched > at));
-            let fetched = recent.flat_map(|file| last_fetched(&file)).filter(|one| one.repository == repository);
+            let fetched = recent.flat_map(|file| last_fetched(&file, &repository));
             tips.extend(fetched.filter(|one| one.name == format!("branch '{branch}'")).map(|one| one.commit));
         }
 
@@ -148,29 +148,27 @@ impl ReflogEntry {
 impl Fetched {
     /// Reads the commit, a flag and `NAME of URL`, with tabs between them.
     fn parse(line: &str) -> Option<Self> {
-        let [commit, _, description] = line.splitn(3, '\t').collect::<Vec<_>>()[..] else { return None };
+        let [commit, flag, description] = line.splitn(3, '\t').collect::<Vec<_>>()[..] else { return None };
         let (name, url) = description.split_once(" of ").unwrap_or(("", description));
 
-        Some(Self { commit: commit.to_owned(), name: name.to_owned(), repository: repository_path(url) })
+        Some(Self {
+            commit: commit.to_owned(),
+            name: name.to_owned(),
+            repository: repository_path(url),
+            is_requested: flag.is_empty(),
+        })
     }
 }
 
-/// `git fetch --append` keeps the older lines, which end where a name is repeated.
-fn last_fetched(fetch_head: &Path) -> Vec<Fetched> {
+/// What the last fetch has taken from the repository. `git fetch --append` keeps the lines of earlier fetches, so only
+/// those from the last requested ref on are sure to be new.
+fn last_fetched(fetch_head: &Path, repository: &str) -> Vec<Fetched> {
     let text = std::fs::read_to_string(fetch_head).unwrap_or_default();
+    let mut all =
+        text.lines().filter_map(Fetched::parse).filter(|one| one.repository == repository).collect::<Vec<_>>();
 
-    let mut seen = BTreeSet::new();
-    let mut last = Vec::new();
-    for fetched in text.lines().filter_map(Fetched::parse) {
-        let key = (fetched.name.clone(), fetched.repository.clone());
-        if seen.contains(&key) {
-            seen.clear();
-            last.clear();
-        }
-        seen.insert(key);
-        last.push(fetched);
-    }
-    last
+    let start = all.iter().rposition(|one| one.is_requested).unwrap_or(0);
+    all.split_off(start)
 }
 
 fn existed_at(git_directory: &Path, at: Timestamp) -> bool {

@@ -67,8 +67,7 @@ pub(crate) struct DeployedBranch {
     fetched: Memo<String, Option<Arc<Self>>>,
     /// The default branch as the remote has it.
     downloaded: OnceLock<Option<Arc<Self>>>,
-    /// The same, as the upstream of that remote has it.
-    of_upstream: OnceLock<Option<Arc<Self>>>,
+    following_upstream: OnceLock<Arc<Self>>,
     commits_by_time: Memo<Timestamp, Option<String>>,
     /// For a commit, the names that it has for the files that have been renamed since.
     former_names: Memo<String, Arc<BTreeMap<String, String>>>,

@@ -2,10 +2,10 @@
 
 use rstest::rstest;
 
-use super::deployed::{AFTER, BEFORE, git, manifests};
+use super::deployed::{AFTER, BEFORE, git};
 use super::followed::{Outcome, doubted, outcome, verified};
 use super::shallow::{REMOTE, without_remote};
-use super::stale::{changed_to, with_remote};
+use super::stale::{changed_to, fetch, offline, with_remote};
 use super::*;
 
 const FORK: &str = ".git/fork";
@@ -26,20 +26,6 @@ fn fork(level: &str, default_branch: &str) -> WorkTree {
 async fn outcome_in(mut tree: WorkTree) -> Outcome {
     tree.remote = git::Git::open(tree.directory.path()).await.unwrap().known_remote().await;
     outcome(&tree)
-}
-
-#[rstest]
-#[case::without_commits_of_its_own("HEAD~1", "upstream")]
-#[case::with_commits_of_its_own("HEAD", "origin")]
-#[tokio::test]
-async fn a_fork_stands_for_its_upstream(#[case] origin: &str, #[case] want: &str) {
-    let tree = manifests(BEFORE);
-    git(&tree, AFTER, &["remote", "add", "origin", "fork"]);
-    git(&tree, AFTER, &["update-ref", "refs/remotes/origin/main", origin]);
-    git(&tree, AFTER, &["update-ref", "refs/remotes/upstream/main", "HEAD~1"]);
-
-    let repository = git::Git::open(tree.directory.path()).await.unwrap();
-    assert_eq!(repository.known_remote().await.name, want);
 }
 
 #[rstest]
@@ -93,4 +79,43 @@ async fn an_upstream_that_was_behind_may_be_ahead_by_now(#[case] is_silent: bool
     let tree = if is_silent { without_remote(tree) } else { tree };
 
     assert_eq!(outcome_in(tree).await, want);
+}
+
+#[rstest]
+#[case::both_with_the_live_level("info", "--all", Outcome::Asked)]
+#[case::both_with_another_level("error", "--all", verified("us"))]
+#[case::only_the_upstream("error", "upstream", doubted("us"))]
+#[case::only_the_fork("error", "origin", doubted("us"))]
+#[tokio::test]
+async fn offline_both_remotes_need_a_fetch(#[case] level: &str, #[case] remotes: &str, #[case] want: Outcome) {
+    let tree = offline(fork(level, "main"));
+    git(&tree, AFTER, &["reflog", "expire", "--expire=all", "--all"]);
+    fetch(&tree, AFTER, &[remotes]);
+
+    assert_eq!(outcome_in(tree).await, want);
+}
+
+/// `origin` has the deployed commit, and the template has only what the clone has.
+#[rstest]
+#[case::online(false, Outcome::Asked)]
+#[case::offline(true, doubted("us"))]
+#[tokio::test]
+async fn a_fetched_template_does_not_stand_for_origin(#[case] is_offline: bool, #[case] want: Outcome) {
+    let tree = fork("info", "main");
+    git(&tree, AFTER, &["reflog", "expire", "--expire=all", "--all"]);
+    git(&tree, AFTER, &["remote", "set-url", "origin", REMOTE]);
+    git(&tree, AFTER, &["remote", "set-url", "upstream", FORK]);
+    fetch(&tree, AFTER, &["upstream"]);
+
+    assert_eq!(outcome_in(if is_offline { offline(tree) } else { tree }).await, want);
+}
+
+#[tokio::test]
+async fn an_upstream_that_has_diverged_needs_no_answer() {
+    let tree = fork("error", "main");
+    git(&tree, BEFORE, &["commit", "--quiet", "--allow-empty", "--message", "Start a project"]);
+    git(&tree, AFTER, &["push", "--quiet", "origin", "main"]);
+    git(&tree, AFTER, &["fetch", "--quiet", "upstream"]);
+
+    assert_eq!(outcome_in(without_remote(tree)).await, verified("us"));
 }

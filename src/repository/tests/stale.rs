@@ -48,7 +48,7 @@ fn set_modified(tree: &WorkTree, file: &str, date: &str) {
     file.set_modified(date.parse::<jiff::Timestamp>().unwrap().try_into().unwrap()).unwrap();
 }
 
-fn fetch(tree: &WorkTree, date: &str, arguments: &[&str]) {
+pub(super) fn fetch(tree: &WorkTree, date: &str, arguments: &[&str]) {
     git(tree, date, &[&["fetch", "--quiet"], arguments].concat());
     set_modified(tree, "FETCH_HEAD", date);
     set_modified(tree, "config", LONG_BEFORE);
@@ -176,26 +176,16 @@ fn a_new_clone_is_current(#[case] date: &str, #[case] url: &str, #[case] last_up
 #[rstest]
 #[case::another_branch("other", doubted("us"))]
 #[case::the_default_branch("main", verified("us"))]
-fn an_appended_fetch_renews_only_its_own_branch(#[case] branch: &str, #[case] want: Outcome) {
+fn an_appended_fetch_renews_only_its_own_branch(
+    #[case] branch: &str,
+    #[case] want: Outcome,
+    #[values(&["origin"], &["origin", "main"])] earlier: &[&str],
+) {
     let tree = offline(behind(changed_to("error"), 0));
+    fetch(&tree, BEFORE, earlier);
     git(&tree, BEFORE, &["-C", REMOTE, "branch", "other"]);
-    fetch(&tree, BEFORE, &[]);
 
     fetch(&tree, AFTER, &["--append", "origin", branch]);
-
-    assert_eq!(outcome(&tree), want);
-}
-
-/// The clone takes the default branch from a fork, which lacks the last commit of its upstream.
-#[rstest]
-#[case::with_the_live_level("info", Outcome::Asked)]
-#[case::with_another_level("error", verified("us"))]
-fn a_fetched_upstream_adds_its_commits(#[case] level: &str, #[case] want: Outcome) {
-    let mut tree = offline(behind(changed_to(level), 1));
-    git(&tree, AFTER, &["remote", "add", "upstream", REMOTE]);
-    tree.remote.name = "upstream".to_owned();
-
-    fetch(&tree, AFTER, &["upstream"]);
 
     assert_eq!(outcome(&tree), want);
 }
