@@ -180,7 +180,7 @@ impl Git {
         let mut remotes = listed.lines().collect::<Vec<_>>();
         remotes.sort_by_key(|remote| *remote != "origin");
         for remote in &remotes {
-            let url = self.query("config", &["--get", &format!("remote.{remote}.url")]).await.unwrap_or_default();
+            let url = self.configured_url(remote).await.unwrap_or_default();
             let is_synced = synced.iter().any(|other| owner_and_name(other) == owner_and_name(&url));
             if is_synced && self.remote_default(remote).await?.is_some() {
                 return Ok((*remote).to_owned());
@@ -200,6 +200,10 @@ impl Git {
         Ok(remotes[0].to_owned())
     }
 
+    async fn configured_url(&self, remote: &str) -> Option<String> {
+        self.query("config", &["--get", &format!("remote.{remote}.url")]).await.ok()
+    }
+
     pub(super) async fn known_remote(&self) -> MainRemote {
         let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
         let default_branch = self.remote_default(&name).await.ok().flatten();
@@ -212,7 +216,7 @@ impl Git {
     }
 
     async fn possible_upstream(&self, own: &RemoteBranch) -> Option<PossibleUpstream> {
-        self.query("config", &["--get", &format!("remote.{UPSTREAM}.url")]).await.ok()?;
+        self.configured_url(UPSTREAM).await?;
         let Some(upstream) = self.upstream_branch(&own.branch).await else { return Some(PossibleUpstream::MayBeAhead) };
 
         match self.merge_base(&own.commit, &upstream.commit).await.ok()?? {

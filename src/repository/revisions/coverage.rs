@@ -159,13 +159,19 @@ impl DeployedBranch {
         self.cloned_tip().is_some_and(|tip| self.commit_at(at).as_deref() == Some(tip))
     }
 
+    /// Unlike [`Self::ends_before`], this counts downloaded commits too.
     fn has_no_commit_after(&self, at: Timestamp) -> bool {
         self.commit_at(at) == self.tip
     }
 
     fn is_ahead_of(&self, other: &Self) -> bool {
-        let Some((own, others)) = self.tip.as_ref().zip(other.tip.as_ref()) else { return false };
-        own != others && self.git(&["merge-base", "--is-ancestor", others, own]).is_some()
+        let Some((tip, other_tip)) = self.tip.as_ref().zip(other.tip.as_ref()) else { return false };
+        if tip == other_tip {
+            return false;
+        }
+
+        let arguments = ["merge-base", "--is-ancestor", other_tip, tip];
+        self.ancestors.get_or_compute(other_tip.clone(), || self.git(&arguments).is_some())
     }
 
     fn coverage_since(&self, at: Timestamp) -> Coverage {
@@ -176,7 +182,7 @@ impl DeployedBranch {
     /// A clone that fetches all branches has the default one too, but under a name that kapr does not know.
     fn coverage_without_default_branch(&self) -> Coverage {
         let remote = &self.remote.name;
-        let has_remote = self.git(&["config", "--get", &format!("remote.{remote}.url")]).is_some();
+        let has_remote = self.configured_url().is_some();
         let refspecs = self.git(&["config", "--get-all", &format!("remote.{remote}.fetch")]).unwrap_or_default();
         if has_remote && !refspecs.contains("refs/heads/*:refs/remotes/") {
             return Coverage::Missing(MissingHistory::DefaultBranch);
@@ -190,7 +196,8 @@ impl DeployedBranch {
             return Coverage::Missing(MissingHistory::NameOfDefaultBranch { remote: remote.clone() });
         }
 
-        // It has taken only a pull request or a commit. Otherwise the repository has started here.
+        // A fetch of only a pull request or a commit creates no remote-tracking branch. Without any fetch, the
+        // repository was created here.
         if self.has_fetched() { Coverage::Missing(MissingHistory::DefaultBranch) } else { Coverage::Complete }
     }
 
@@ -239,7 +246,7 @@ impl fmt::Display for MissingHistory {
                 "another source may have been deployed from the default branch, which this clone does not track"
             }
             Self::Upstream => {
-                "another source may have been deployed from a newer commit of the remote upstream; fetch that remote, or remove it if it no longer exists"
+                "another source may have been deployed from a newer commit of the remote named upstream; fetch that remote, or remove it if it no longer exists"
             }
             Self::FetchSinceDeploy => {
                 "this clone shows no fetch since the last deploy, which may have used another source; run `git fetch --all`"

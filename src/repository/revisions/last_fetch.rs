@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::DeployedBranch;
+use super::{DeployedBranch, commit_of};
 use crate::repository::remote_url::repository_path;
 
 /// How the reflog begins the reason for an update that has come from the remote.
@@ -90,18 +90,17 @@ impl DeployedBranch {
             return None;
         }
 
-        Some(self.git(&["show-ref", "--verify", "--hash", &reference])?.trim().to_owned())
+        commit_of(self.command(), &reference)
     }
 
     fn is_cloned_after(&self, at: Timestamp) -> bool {
         let Some(clone) = self.last_reflog_entry("main-worktree/HEAD", CLONED_FROM) else { return false };
-        let origin = clone.reason.strip_prefix(CLONED_FROM).map(repository_path);
+        let Some(url) = clone.reason.strip_prefix(CLONED_FROM).filter(|_| clone.at > at) else { return false };
 
-        // The reflog has the URL as it was typed, before `insteadOf`.
-        let typed = self.git(&["config", "--get", &format!("remote.{}.url", self.remote.name)]);
-        let is_of_remote = origin == typed.as_deref().map(repository_path) || origin == self.remote_repository();
-
-        clone.at > at && origin.is_some() && is_of_remote
+        // The reflog has the URL as it was typed.
+        let cloned = repository_path(url);
+        self.configured_url().is_some_and(|configured| repository_path(&configured) == cloned)
+            || self.remote_repository() == Some(cloned)
     }
 
     fn last_reflog_entry(&self, reference: &str, reason: &str) -> Option<ReflogEntry> {

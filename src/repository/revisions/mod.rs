@@ -68,6 +68,8 @@ pub(crate) struct DeployedBranch {
     /// The default branch as the remote has it.
     downloaded: OnceLock<Option<Arc<Self>>>,
     following_upstream: OnceLock<Arc<Self>>,
+    /// By commit, whether it is an ancestor of the tip.
+    ancestors: Memo<String, bool>,
     commits_by_time: Memo<Timestamp, Option<String>>,
     /// For a commit, the names that it has for the files that have been renamed since.
     former_names: Memo<String, Arc<BTreeMap<String, String>>>,
@@ -96,11 +98,7 @@ impl Revisions {
 
     fn read(&self, name: Option<&String>) -> DeployedBranch {
         let tip = self.remote.default_branch.as_ref().and_then(|default| match name {
-            Some(name) => {
-                let reference = format!("refs/remotes/{}/{name}", default.remote);
-                output_of(git_in(&self.root), &["show-ref", "--verify", "--hash", &reference])
-                    .map(|id| id.trim().to_owned())
-            }
+            Some(name) => commit_of(git_in(&self.root), &format!("refs/remotes/{}/{name}", default.remote)),
             None => Some(default.commit.clone()),
         });
 
@@ -294,6 +292,11 @@ impl DeployedBranch {
         split_log(&log).into_iter().filter_map(parse_change).collect()
     }
 
+    /// The remote's URL before `insteadOf` rewrites it.
+    fn configured_url(&self) -> Option<String> {
+        self.git(&["config", "--get", &format!("remote.{}.url", self.remote.name)])
+    }
+
     fn git(&self, arguments: &[&str]) -> Option<String> {
         output_of(self.command(), arguments)
     }
@@ -301,6 +304,10 @@ impl DeployedBranch {
     fn command(&self) -> Command {
         self.full_history.as_ref().map_or_else(|| git_in(&self.root), |history| history.git_in(&self.root))
     }
+}
+
+fn commit_of(git: Command, reference: &str) -> Option<String> {
+    Some(output_of(git, &["show-ref", "--verify", "--hash", reference])?.trim().to_owned())
 }
 
 fn output_of(mut command: Command, arguments: &[&str]) -> Option<String> {
