@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::doubt::Doubt;
 use super::files::{folder, is_gotmpl, is_kustomization};
-use super::identify::{Basis, Scope};
+use super::identify::{Basis, Scope, Source};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -92,7 +93,7 @@ impl DeployMethod {
             }
             // Only Helmfile can evaluate its layers and templated values files.
             (Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files, helmfile: None, .. }), Some(release))
-                if !files.iter().any(|file| is_gotmpl(file)) =>
+                if !files.iter().any(|file| is_gotmpl(file)) && !may_be_other_environment(source) =>
             {
                 Self::HelmUpgrade {
                     release: release.to_owned(),
@@ -106,10 +107,15 @@ impl DeployMethod {
     }
 }
 
-/// Not if the user may have named another environment's files, which would then replace this cluster's objects.
 fn can_be_applied(scope: Scope<'_>, build: &Build) -> bool {
-    let may_be_misnamed = scope.source.basis == Basis::Flag && scope.source.note.is_some();
-    !may_be_misnamed && !scope.subject.catalog.inputs(build).needs_build_flags
+    !may_be_other_environment(scope.source) && !scope.subject.catalog.inputs(build).needs_build_flags
+}
+
+/// A deploy of another environment's files would replace this cluster's objects, so kapr suggests no command for it.
+fn may_be_other_environment(source: &Source) -> bool {
+    let may_be_misnamed = source.basis == Basis::Flag && source.note.is_some();
+    let has_rival = !source.doubts.only(Doubt::names_rival).is_empty();
+    may_be_misnamed || has_rival
 }
 
 /// The longest health check of the Flux Kustomizations whose declaration is among the `changed` files. Flux may sync the

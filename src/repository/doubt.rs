@@ -178,13 +178,17 @@ impl Doubt {
 
     /// Whether another file or helmfile environment may be the source, so that a declaration ends the doubt.
     pub(crate) const fn is_about_rival(&self) -> bool {
+        self.names_rival() || matches!(self, Self::MissingHistory(_))
+    }
+
+    /// Whether kapr has seen something that speaks for another source.
+    pub(crate) const fn names_rival(&self) -> bool {
         matches!(
             self,
             Self::SizesOfOtherSource { .. }
                 | Self::RevisionOfOtherSource { .. }
                 | Self::ChangedByHand { .. }
                 | Self::OnlyOnDefaultBranch { .. }
-                | Self::MissingHistory(_)
         )
     }
 

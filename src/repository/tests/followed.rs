@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::deployed::{INSTALLED, LONG_BEFORE, commit, git, release, suggested_files};
 use super::sizes::declare;
 use super::*;
+use crate::repository::deploy::DeployMethod;
 
 /// What happens to a release that was installed from `eu.yaml`. The steps are two days apart.
 #[derive(Clone, Copy)]
@@ -297,6 +298,19 @@ fn strict_asks_for_the_declaration_that_ends_a_doubt() {
 
     declare(&mut tree, "eu.yaml");
     assert_eq!(tree.place().unwrap().unverified(), None);
+}
+
+#[rstest]
+#[case::without_a_rival(&[Us(ADD), DEPLOY], true)]
+#[case::beside_a_rival(&[DEPLOY, Eu(ADD), Set(TAG)], false)]
+#[ignore = "needs helm"]
+fn an_upgrade_is_not_suggested_for_a_doubted_guess(#[case] steps: &[Step], #[case] is_suggested: bool) {
+    let mut tree = helm::installed(&[("us.yaml", INSTALLED)], INSTALLED);
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "eu.yaml", INSTALLED);
+    play(&mut tree, steps);
+
+    assert_eq!(matches!(tree.place().unwrap().deploy, DeployMethod::HelmUpgrade { .. }), is_suggested);
 }
 
 #[test]

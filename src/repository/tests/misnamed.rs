@@ -74,6 +74,15 @@ fn a_value_that_no_source_has_gets_no_note() {
 }
 
 #[rstest]
+#[case::without_a_doubt("info", true)]
+#[case::after_a_change_by_hand("debug", false)]
+fn apply_is_not_suggested_for_a_doubted_guess(#[case] applied_level: &str, #[case] is_suggested: bool) {
+    let tree = applied(environments(), &with_level(applied_level));
+
+    assert_eq!(matches!(tree.place().unwrap().deploy, DeployMethod::KubectlApply { .. }), is_suggested);
+}
+
+#[rstest]
 #[case::right_file("us/web.yaml", true)]
 #[case::other_environment("eu/web.yaml", false)]
 fn apply_is_suggested_only_if_no_source_fits_better(#[case] file: &str, #[case] is_suggested: bool) {
