@@ -74,6 +74,11 @@ pub(crate) enum Doubt {
         other: String,
         revision: u64,
     },
+    /// `other` has rendered the pod template of that revision of the workload, and the source has not.
+    TemplateOfOtherSource {
+        other: String,
+        revision: u64,
+    },
     /// `other` fits the workload as it was deployed, or may do so.
     ChangedByHand {
         other: String,
@@ -144,6 +149,7 @@ impl Doubt {
             | Self::FoundOnlyByName { .. }
             | Self::SizesOfOtherSource { .. }
             | Self::RevisionOfOtherSource { .. }
+            | Self::TemplateOfOtherSource { .. }
             | Self::ChangedByHand { .. }
             | Self::OnlyOnDefaultBranch { .. }
             | Self::MissingHistory(_)
@@ -187,6 +193,7 @@ impl Doubt {
             self,
             Self::SizesOfOtherSource { .. }
                 | Self::RevisionOfOtherSource { .. }
+                | Self::TemplateOfOtherSource { .. }
                 | Self::ChangedByHand { .. }
                 | Self::OnlyOnDefaultBranch { .. }
         )
@@ -241,6 +248,9 @@ impl fmt::Display for Doubt {
             }
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
+            }
+            Self::TemplateOfOtherSource { other, revision } => {
+                write!(f, "{other} has matched revision {revision} of the workload, so it may be this cluster's source")
             }
             Self::ChangedByHand { other } => {
                 write!(f, "only a change since the last deploy rules out {other}, so it may be this cluster's source")
@@ -376,6 +386,7 @@ mod tests {
     #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
     #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
+    #[case(Doubt::TemplateOfOtherSource { other: x(), revision: 1 }, NEVER)]
     #[case(Doubt::ChangedByHand { other: x() }, NEVER)]
     #[case(Doubt::OnlyOnDefaultBranch { other: x() }, NEVER)]
     #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]

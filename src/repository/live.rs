@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -13,6 +14,7 @@ use super::json::{self, string};
 use super::operated::Operated;
 use crate::core::model::workload::managed_by::Deployer;
 pub use crate::core::model::workload::managed_by::ReleaseValues;
+use crate::core::model::workload::template_revision::KeptTemplate;
 use crate::manifest::path::json_documents;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,6 +115,8 @@ pub struct LiveSource {
     pub ancestors: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
     pub release: Option<Value>,
+    /// The pod templates that the workload has had, oldest first. They are only read if it has no owner and no release.
+    pub templates: Arc<[KeptTemplate]>,
     /// Those of all releases, as far as they are known. They show which values files belong to other charts.
     pub release_names: BTreeSet<String>,
     /// The other releases that may read an edited file. They are only read once an edit is known.
@@ -136,6 +140,11 @@ impl LiveSource {
     /// The live object that has the containers.
     pub(crate) fn with_pods(&self) -> &Value {
         self.operated.as_ref().map_or(&self.workload, |operated| &operated.workload)
+    }
+
+    /// Whether kapr has read neither an owner nor a release, so that only the workload itself shows its source.
+    pub(crate) const fn is_unmanaged(&self) -> bool {
+        self.release.is_none() && self.owners.is_empty()
     }
 
     pub fn owner(&self) -> Option<GitOpsOwner> {

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::gitops;
+use crate::cluster::resources::kept_templates::kept_templates;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
@@ -66,6 +67,9 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
     }
     if live.release.is_some() && owner.is_none() {
         live.release_names = session.cluster.release_names(&session.connection).await;
+    }
+    if clone.is_some() && live.is_unmanaged() {
+        live.templates = Box::pin(kept_templates(&session.connection.read, &live.workload)).await.into();
     }
     live
 }

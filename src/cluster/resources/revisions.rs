@@ -46,8 +46,7 @@ impl StoredTemplate {
     }
 
     pub(super) fn of_replica_set(set: &PartialWorkload) -> Option<Self> {
-        let annotation = set.metadata.annotations.as_ref().and_then(|all| all.get(ROLLOUT_REVISION));
-        let number = annotation.and_then(|text| text.parse().ok()).unwrap_or_else(|| revision_number(&set.metadata));
+        let number = replica_set_revision(&set.metadata);
         Some(Self::new(&set.metadata, number, set.spec.template.as_ref()?.spec.as_ref()?, true))
     }
 
@@ -71,6 +70,12 @@ impl StoredTemplate {
     fn is_reused(&self, earlier: &[Self]) -> bool {
         self.has_earlier_numbers || earlier.iter().any(|other| other.created > self.created)
     }
+}
+
+/// Its number in the history of its Deployment or Rollout.
+pub(super) fn replica_set_revision(meta: &ObjectMeta) -> u64 {
+    let annotation = meta.annotations.as_ref().and_then(|all| all.get(ROLLOUT_REVISION));
+    annotation.and_then(|text| text.parse().ok()).unwrap_or_else(|| revision_number(meta))
 }
 
 /// Oldest first. `None` if one of them could not be read.

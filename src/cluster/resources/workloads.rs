@@ -415,7 +415,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
 }
 
 /// Formats a selector as a `labelSelector` query parameter. If its expressions are invalid, only its labels are used.
-fn selector_text(selector: &LabelSelector) -> String {
+pub(super) fn selector_text(selector: &LabelSelector) -> String {
     let labels_only = |_| selector.match_labels.clone().unwrap_or_default().into_iter().collect();
     Selector::try_from(selector.clone()).unwrap_or_else(labels_only).to_string()
 }

@@ -90,7 +90,12 @@ impl<'a> DeployHistory<'a> {
 
     /// The versions of the files from which even an outdated checkout may have deployed the workload.
     pub(crate) fn recent_versions(&self, files: &[String]) -> BTreeSet<Edits> {
-        let times = [self.deployed_at, self.before_deploy(OTHER_DEPLOY_DELAY)];
+        self.versions_near(files, self.deployed_at)
+    }
+
+    /// The same for a deploy at that time.
+    pub(crate) fn versions_near(&self, files: &[String], at: Timestamp) -> BTreeSet<Edits> {
+        let times = [at, at.checked_sub(OTHER_DEPLOY_DELAY).unwrap_or(Timestamp::MIN)];
         times.into_iter().flat_map(|at| self.versions_for(files, at).deployable).collect()
     }
 

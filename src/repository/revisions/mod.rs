@@ -198,8 +198,7 @@ impl DeployedBranch {
     /// The files as they were at that time, if [`Self::revisions`] does not reach back to it: they have changed too often,
     /// or have been added or renamed. A file that did not exist is empty, and a renamed one has both of its names.
     pub(crate) fn distant_revision(&self, files: &[String], at: Timestamp) -> Option<Edits> {
-        let changes = self.changes_of(files, at);
-        let is_truncated = changes.len() == MAX_CHANGES && changes.iter().all(|change| change.at > at);
+        let is_truncated = self.has_changed_too_often(files, at);
 
         let arrivals = self.arrivals.get_or_init(|| self.log(self.tip.as_deref(), ADDED_OR_RENAMED, &[], MAX_COMMITS));
         let mut arrived = arrivals.iter().filter(|change| change.at > at).flat_map(|change| &change.files);
@@ -219,6 +218,12 @@ impl DeployedBranch {
             revision.insert(file.clone(), text);
         }
         Some(revision)
+    }
+
+    /// Whether [`Self::revisions`] leaves out some of the changes since then.
+    pub(crate) fn has_changed_too_often(&self, files: &[String], since: Timestamp) -> bool {
+        let changes = self.changes_of(files, since);
+        changes.len() == MAX_CHANGES && changes.iter().all(|change| change.at > since)
     }
 
     /// Whether the clone has the commit that was current at that time.

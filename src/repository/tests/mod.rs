@@ -12,6 +12,7 @@ mod custom_resources;
 mod declarations;
 mod deployed;
 mod downloads;
+mod earlier_templates;
 mod followed;
 mod followers;
 mod forks;

@@ -35,4 +35,5 @@ mod readability;
 mod recommend;
 mod requests;
 mod reverts;
+mod sources;
 mod verify;

@@ -199,8 +199,7 @@ fn select_by_facts(
     prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
 
     // For a Helm release, `confirm.rs` and `helmfile.rs` weigh the rivals.
-    let is_unmanaged = subject.live.release.is_none() && subject.live.owners.is_empty();
-    let guessed_among = (is_unmanaged && !naming.names_source()).then(|| sources.clone());
+    let guessed_among = (subject.live.is_unmanaged() && !naming.names_source()).then(|| sources.clone());
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {

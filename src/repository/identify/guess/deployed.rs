@@ -1,5 +1,7 @@
 //! Compares the cluster with each revision of a source that may have been deployed.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
@@ -8,6 +10,7 @@ use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow}
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::json;
+use crate::repository::render::Output;
 
 /// The fields that differ from the cluster in every such revision of the files. Any other may wait for a deploy.
 pub(crate) fn lasting_mismatch(
@@ -51,8 +54,13 @@ pub(crate) fn workload_mismatch(subject: Subject<'_>, snapshot: Snapshot<'_>, pi
 }
 
 pub(crate) fn rendered_by(subject: Subject<'_>, snapshot: Snapshot<'_>, pipeline: &Pipeline) -> Option<Value> {
+    let output = output_of(subject, snapshot, pipeline)?;
+    Some(output.objects[subject.workload_index(&output.objects)?].clone())
+}
+
+/// The render of the part of a pipeline that may have the workload.
+pub(super) fn output_of(subject: Subject<'_>, snapshot: Snapshot<'_>, pipeline: &Pipeline) -> Option<Arc<Output>> {
     let resolved = pipeline.resolve(subject.catalog, snapshot).ok()?;
     let leaf = narrow(subject.catalog, &resolved.leaf, &subject.definitions());
-    let output = subject.render(snapshot, &leaf);
-    Some(output.objects[subject.workload_index(&output.objects)?].clone())
+    Some(subject.render(snapshot, &leaf))
 }

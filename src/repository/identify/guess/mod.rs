@@ -7,6 +7,7 @@ pub(super) mod candidates;
 mod confirm;
 pub(super) mod declaration_check;
 pub(super) mod deployed;
+mod earlier_templates;
 pub(super) mod facts;
 pub(super) mod helmfile;
 pub(super) mod layers;

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | differs from the workload only in what was changed by hand | `kubectl set env` or `kubectl rollout undo` |
 //! | has the deployed replicas and resources, which the chosen one has not had | a deploy of uncommitted files |
+//! | has had the oldest pod templates of the workload, which the chosen one has not | a deploy of files that git lacks |
 //! | fits better, but only the default branch has it | the checkout is older than the environment |
 //!
 //! Each raises only a doubt, and none counts if the sizes favor the chosen source.
@@ -15,6 +16,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::deployed::{files_of, lasting_mismatch, rendered_by, workload_mismatch};
+use super::earlier_templates::EarlierTemplates;
 use super::facts::{Mismatch, is_resource, is_size};
 use super::past::{Past, SizeFit};
 use super::rival::Rivalry;
@@ -33,6 +35,7 @@ const MAX_NEW_FILES: usize = 8;
 
 /// A source, compared with the live workload.
 struct Fit {
+    pipeline: Pipeline,
     name: String,
     rendered: Value,
     mismatch: Mismatch,
@@ -69,7 +72,11 @@ pub(super) fn doubt_about_rivals(
     let mut others = others.filter_map(|other| Fit::of(subject, snapshot, other)).collect::<Vec<_>>();
     others.retain(|other| !choice.do_sizes_favor(&choice.chosen, other));
 
-    choice.by_hand_edits(&others).or_else(|| choice.by_sizes(&others)).or_else(|| choice.by_new_files())
+    choice
+        .by_hand_edits(&others)
+        .or_else(|| choice.by_sizes(&others))
+        .or_else(|| choice.by_earlier_templates(&others))
+        .or_else(|| choice.by_new_files())
 }
 
 impl Fit {
@@ -78,7 +85,7 @@ impl Fit {
         let files = files_of(subject, &source.resolved);
         let mismatch =
             lasting_mismatch(subject, snapshot, &files, |then| workload_mismatch(subject, then, &source.pipeline))?;
-        Some(Self { name: source.pipeline.label(), rendered, mismatch })
+        Some(Self { pipeline: source.pipeline.clone(), name: source.pipeline.label(), rendered, mismatch })
     }
 
     fn with_sizes(&self, sizes: SizeFit) -> Mismatch {
@@ -132,6 +139,18 @@ impl Choice<'_> {
             .any(|other| has_sizes(&other.rendered, deployed) && !self.chosen.mismatch.rules_out(&other.mismatch))
     }
 
+    fn by_earlier_templates(&self, others: &[Fit]) -> Option<Doubt> {
+        let Self { subject, snapshot, ref chosen, .. } = *self;
+        let templates = EarlierTemplates {
+            subject,
+            snapshot,
+            chosen: &chosen.pipeline,
+            from_outside_git: chosen.mismatch.fields(),
+        };
+
+        templates.doubt(others.iter().map(|other| &other.pipeline))
+    }
+
     fn by_new_files(&self) -> Option<Doubt> {
         let others = self.fits_on_default_branch(DeployHistory::of(self.subject).files_missing_from_checkout());
         let rival = others.into_iter().find(|other| self.fits_better(other))?;
@@ -152,9 +171,10 @@ impl Choice<'_> {
     }
 
     fn fit_of_file(&self, snapshot: Snapshot<'_>, file: String) -> Option<Fit> {
-        let rendered = rendered_by(self.subject, snapshot, &Pipeline::of(Build::of_file(&file)))?;
+        let pipeline = Pipeline::of(Build::of_file(&file));
+        let rendered = rendered_by(self.subject, snapshot, &pipeline)?;
         let mismatch = Mismatch::of_workload(&rendered, &self.subject.live.workload);
-        Some(Fit { name: file, rendered, mismatch })
+        Some(Fit { pipeline, name: file, rendered, mismatch })
     }
 
     /// An equal fit does not count, because it is usually the chosen source under a new name.
