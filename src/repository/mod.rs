@@ -62,6 +62,7 @@ use self::edit::search::place;
 pub use self::edit::take_out::TakeOut;
 use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
+pub(crate) use self::identify::best_fit::GuessedSource;
 pub use self::identify::question::Question;
 use self::identify::{Scope, Sought, identify, select_among, with_source};
 use self::live::{LiveSource, ReleaseValues};
@@ -117,6 +118,11 @@ impl Placement {
     /// Why the result is not verified by rendering.
     pub fn unverified(&self) -> Option<String> {
         self.doubts.text()
+    }
+
+    /// What the verification leaves open, without putting the edit in doubt.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.unread.iter().cloned().chain(self.guessed_source.as_ref().map(GuessedSource::note)).collect()
     }
 
     /// All that changes besides the desired values.

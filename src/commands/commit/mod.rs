@@ -302,6 +302,7 @@ async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> Co
 
     let outcome = if args.dry_run {
         output::note_unread_inputs(&items);
+        output::note_guesses(&items);
         output::print(session, git, &items, &refused, None, || output::diff(&items))?;
         CommandOutcome::Previewed
     } else if items.iter().all(|item| item.placement.changes.is_empty()) {
@@ -330,6 +331,8 @@ async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items
 
 /// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
 async fn report_unchanged(chooser: &Chooser<'_>, items: &[CommitItem], refused: &[Refused]) -> CommandResult<()> {
+    output::note_guesses(items);
+
     let Chooser { args, session, git, .. } = *chooser;
     let checkout = CommitBranch::read_with_files(git, session, args, items).await;
     let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.is_readable;
@@ -366,6 +369,7 @@ async fn confirm_and_commit(
         crate::cli::ui::streams::write_stderr_verbatim(&output::preview(items));
     }
     output::note_unread_inputs(items);
+    output::note_guesses(items);
 
     if !args.yes {
         let branch =

@@ -20,9 +20,9 @@ use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
-use crate::repository::Placement;
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::git::Git;
+use crate::repository::{GuessedSource, Placement};
 use crate::workflows::branch::state::BranchState;
 
 /// The most names in a note.
@@ -79,7 +79,7 @@ impl CommitItem {
             "customResource": self.placement.custom_resource,
             "verified": self.placement.unverified().is_none(),
             "notVerifiedReason": self.placement.unverified(),
-            "notes": self.placement.unread,
+            "notes": self.placement.notes(),
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "alsoChanges": self.placement.also_changes(),
             "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),
@@ -171,6 +171,18 @@ pub(super) fn note_unread_inputs(items: &[CommitItem]) {
     let edited = items.iter().filter(|item| !item.placement.changes.is_empty());
     for reason in edited.flat_map(|item| &item.placement.unread).collect::<BTreeSet<_>>() {
         note(reason);
+    }
+}
+
+/// Names the guessed sources, in one note for each kind.
+pub(super) fn note_guesses(items: &[CommitItem]) {
+    let mut by_flag = BTreeMap::<_, BTreeSet<_>>::new();
+    for GuessedSource { label, flag } in items.iter().filter_map(|item| item.placement.guessed_source.as_ref()) {
+        by_flag.entry(*flag).or_default().insert(sanitize(label));
+    }
+
+    for (flag, labels) in by_flag {
+        note(GuessedSource { label: name_list(labels, MAX_NAMES), flag }.note());
     }
 }
 

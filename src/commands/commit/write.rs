@@ -44,7 +44,7 @@ impl Chooser<'_> {
                 .chain(item.sharers.iter().map(ToString::to_string))
                 .collect(),
             followers: placement.followers.clone(),
-            unread: placement.unread.clone(),
+            unread: placement.notes(),
             unsynced: placement.unsynced.iter().cloned().collect(),
         };
         item.evidence.message(&self.args.subject_prefix, &edit, self.session.connection.context.as_deref())

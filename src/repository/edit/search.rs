@@ -32,7 +32,7 @@ use crate::repository::live::{LiveSource, OwnerKind};
 use crate::repository::readers::co_owners;
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::build::Build;
-use crate::repository::{CONFIG_FILE, NamedBy, PlacementOptions, json};
+use crate::repository::{CONFIG_FILE, GuessedSource, NamedBy, PlacementOptions, json};
 
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -55,6 +55,8 @@ pub struct Placement {
     pub path_behind_plugin: Option<String>,
     /// Names each input of the source that kapr cannot read, and a choice of source that it cannot prove.
     pub unread: Vec<String>,
+    /// Set if the source only fits the cluster best among several.
+    pub(crate) guessed_source: Option<GuessedSource>,
     /// All or part of the chart was not rendered.
     pub is_unrendered: bool,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
@@ -196,6 +198,7 @@ impl Search<'_> {
             current,
             changes,
             unread: Vec::new(),
+            guessed_source: None,
             doubts,
             path_behind_plugin: scope.subject.path_behind_plugin(leaf),
             is_unrendered: false,

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::best_fit::naming_flag;
 use super::guess::deployed::{files_of, rendered_by};
 use super::guess::facts::contradictions;
 use super::guess::helmfile::possible_environments;
@@ -104,10 +105,11 @@ pub(super) fn lookalike_note(
     }
 
     let installed = installed_values(sought.subject, snapshot)?;
-    let (candidates, flag) = match helm.helmfile {
-        Some(_) => (possible_environments(sought.subject, snapshot, naming).len(), "--environment"),
-        None => (possible_values_files(sought.subject, naming, installed).len(), "--values-file"),
+    let candidates = match helm.helmfile {
+        Some(_) => possible_environments(sought.subject, snapshot, naming).len(),
+        None => possible_values_files(sought.subject, naming, installed).len(),
     };
+    let flag = naming_flag(leaf);
     let chosen = leaf.label();
     (candidates > 1).then(|| {
     format!("only resources, replicas or tags single out {chosen}; if this cluster has another source, name it with {flag}")

@@ -7,8 +7,10 @@
 //! file stays the source after a branch has given it the resources of `us.yaml`.
 //!
 //! The other files here answer what else needs `guess/`: which files a source may read (`footprint.rs`), what the
-//! installed values say about an edit (`installed.rs`), and what to ask after a refusal (`question.rs`).
+//! installed values say about an edit (`installed.rs`), what to ask after a refusal (`question.rs`), and what to say about
+//! a guess (`best_fit.rs`).
 
+pub(crate) mod best_fit;
 pub(crate) mod footprint;
 mod guess;
 pub(crate) mod installed;

@@ -31,6 +31,8 @@ pub(crate) struct Source {
     pub basis: Basis,
     /// Why the pipeline may not be the one that deploys the workload.
     pub doubts: Doubts,
+    /// Other sources have the workload too, and this one only fits the cluster best.
+    pub is_best_of_several: bool,
     /// What makes the choice weaker, without putting it in doubt.
     pub note: Option<String>,
     /// Argo CD or Flux deploys it, whatever the basis, so scripts are not needed to tell what deploys the workload.
@@ -70,6 +72,7 @@ impl Source {
             rendered,
             basis: Basis::of(naming, false),
             doubts: Doubts::default(),
+            is_best_of_several: false,
             note: None,
             is_named_by_owner: false,
             twins: Vec::new(),
@@ -86,7 +89,12 @@ impl Source {
         Self { doubts: self.doubts.with(doubts), ..self }
     }
 
-    /// For a guess among several sources. It holds only if kapr has read every commit that may have been deployed.
+    /// For a guess among several sources. No comparison proves it, so the output names it.
+    pub(super) fn best_of_several(self) -> Self {
+        Self { is_best_of_several: true, ..self }
+    }
+
+    /// Such a guess holds only if kapr has read every commit that may have been deployed.
     pub(super) fn check_history(self, subject: Subject<'_>) -> Self {
         match DeployHistory::of(subject).coverage() {
             Coverage::Complete => self,
@@ -104,6 +112,7 @@ impl Source {
         Self {
             basis: earlier.basis,
             doubts: earlier.doubts.clone(),
+            is_best_of_several: earlier.is_best_of_several,
             note: earlier.note.clone(),
             is_named_by_owner: earlier.is_named_by_owner,
             twins: earlier.twins.clone(),

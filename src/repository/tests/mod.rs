@@ -17,6 +17,7 @@ mod followed;
 mod followers;
 mod forks;
 mod generators;
+mod guessed_sources;
 mod helm;
 mod helm_charts;
 mod helmfile;

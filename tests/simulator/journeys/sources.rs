@@ -37,3 +37,17 @@ async fn an_earlier_revision_shows_that_another_environment_only_looks_like_the_
     assert_eq!(journey.shop.git("diff --name-only main"), ".kapr.yaml\nprod/web.yaml\n");
     assert_snapshot!(journey.transcript());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_guess_is_named_if_nothing_speaks_against_it() {
+    let mut journey = environments().await;
+    journey.apply("prod/web.yaml is deployed.", &with_level("info")).await;
+    journey.shop.git("fetch");
+
+    journey.kapr("commit -f shop.yaml --strict", 0).await;
+    journey.show_last_commit();
+    journey.kapr("commit -f shop.yaml --strict", 0).await;
+
+    assert_eq!(journey.shop.git("diff --name-only main"), "prod/web.yaml\n");
+    assert_snapshot!(journey.transcript());
+}

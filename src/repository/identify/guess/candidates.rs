@@ -252,7 +252,7 @@ fn select_by_facts(
 fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, all: &[Source]) -> Source {
     let doubt = doubt_about_rivals(subject, snapshot, &selected, all);
     let selected = selected.doubted(doubt);
-    if all.len() > 1 { selected.check_history(subject) } else { selected }
+    if all.len() > 1 { selected.best_of_several().check_history(subject) } else { selected }
 }
 
 /// A file that selects `source` among `all` when it is named with a flag.

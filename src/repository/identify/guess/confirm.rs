@@ -119,13 +119,13 @@ fn weigh_similar_files(
     }
 
     let Some(Rival { rivalry, file }) = strongest_rival(subject, installed, files, &others) else {
-        return Ok(selected.check_history(subject));
+        return Ok(selected.best_of_several().check_history(subject));
     };
     let Some(doubt) = rivalry.doubt(file.to_owned()) else {
         let origins = vec![selected.pipeline.label(), file.to_owned()];
         return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
     };
-    Ok(selected.doubted([doubt]))
+    Ok(selected.best_of_several().doubted([doubt]))
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

@@ -171,7 +171,7 @@ fn select_environment<'a>(
     let selected = Source { doubts, twins, ..selected };
 
     let is_guess = all.len() > candidates.len() && !naming.names_source();
-    Ok(if is_guess { selected.check_history(subject) } else { selected })
+    Ok(if is_guess { selected.best_of_several().check_history(subject) } else { selected })
 }
 
 /// A file that `release` reads, and that the same release does not read in any other environment.
