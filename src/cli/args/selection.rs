@@ -3,14 +3,13 @@
 //! As in kubectl, names exclude `-l`, `--all` and `-A`, and a type alone narrows `-l` or `--all`. `workflows::selection`
 //! turns these arguments into workloads.
 
-use std::path::Path;
-
 use clap::{Arg, Args, ValueHint};
 use clap_complete::ArgValueCompleter;
 
 use super::git::FROM_GIT;
 use super::selector::parse_selector;
 use super::workload::{namespace_of, parse, validate_qualified};
+use crate::cli::environment::working_directory;
 use crate::core::model::workload::WorkloadKind;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -298,8 +297,9 @@ impl SelectionArgs {
 
     /// The flags with which another command reads the same files, without names; `None` for standard input, pipes, URLs and other sources.
     pub(crate) fn reusable_flags(&self) -> Option<String> {
-        let stays = |path: &Path| (path.is_file() || path.is_dir()) && !path.starts_with("/dev/stdin");
-        let is_reusable = !self.filename.is_empty() && self.filename.iter().map(Path::new).all(stays);
+        let mut paths = self.filename.iter().map(|file| working_directory().join(file));
+        let is_reusable = !self.filename.is_empty()
+            && paths.all(|path| (path.is_file() || path.is_dir()) && !path.starts_with("/dev/stdin"));
         is_reusable.then(|| self.only_files().file_flags())
     }
 
