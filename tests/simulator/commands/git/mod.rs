@@ -12,6 +12,7 @@ mod pull_request;
 mod review;
 mod rollback;
 mod scale;
+mod sources;
 
 use std::sync::Arc;
 
