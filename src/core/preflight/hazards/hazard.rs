@@ -242,14 +242,19 @@ impl fmt::Display for Hazard {
             Evidence::Failed { denial, .. } => {
                 write!(f, "run {} has denied {}: {}", denial.run, format_values(&denial.target), denial.cause)
             }
-            Evidence::RaisedInTemplate { before, amount, .. } => {
+            Evidence::RaisedInTemplate { before, amount, is_since_confirmation } => {
                 let [before, amount] =
                     [before, amount].map(|one| one.map_or_else(|| "none".to_owned(), |one| key.display(one)));
-                write!(
-                    f,
-                    "someone has raised {key} of container {container} in the template from {before} to {amount}, \
-                     and the new value is only {new}"
-                )
+
+                // Otherwise, the lower amount may be from a commit that was never deployed.
+                let finding = if *is_since_confirmation {
+                    format!(
+                        "someone has raised {key} of container {container} in the template from {before} to {amount}"
+                    )
+                } else {
+                    format!("the template has {key} {amount} for container {container}, where kapr expected {before}")
+                };
+                write!(f, "{finding}, and the new value is only {new}")
             }
             Evidence::RaisedOnPods { pods, amount, .. } => {
                 let (pods, amount) = (name_list(pods, MAX_NAMES), key.display(*amount));
