@@ -31,7 +31,7 @@ pub(crate) struct Source {
     pub basis: Basis,
     /// Why the pipeline may not be the one that deploys the workload.
     pub doubts: Doubts,
-    /// Other sources have the workload too, and this one only fits the cluster best.
+    /// Another source could have deployed the workload too, and this one only fits the cluster best.
     pub is_best_of_several: bool,
     /// What makes the choice weaker, without putting it in doubt.
     pub note: Option<String>,

@@ -114,18 +114,21 @@ fn weigh_similar_files(
     let is_identical = files.last().is_some_and(|file| is_or_was_identical(subject, snapshot, file));
     let has_further_layer = !is_identical && installed.other_layer(&installed.merged(files)).is_some();
     let others = if has_further_layer { Vec::new() } else { alternatives(subject, installed, files) };
-    if others.is_empty() {
-        return Ok(selected);
-    }
 
-    let Some(Rival { rivalry, file }) = strongest_rival(subject, installed, files, &others) else {
-        return Ok(selected.best_of_several().check_history(subject));
+    let rival = strongest_rival(subject, installed, files, &others);
+    // A missing commit would have to replace every value of an unlike file.
+    let has_like_file = others.iter().any(|file| installed.shares_a_value_with(file));
+
+    // The chart's defaults and `--set` can always give the same values as a file.
+    let guess = Source { is_best_of_several: !files.is_empty(), ..selected.clone() };
+    let Some(Rival { rivalry, file }) = rival else {
+        return Ok(if has_like_file { guess.check_history(subject) } else { guess });
     };
     let Some(doubt) = rivalry.doubt(file.to_owned()) else {
-        let origins = vec![selected.pipeline.label(), file.to_owned()];
+        let origins = vec![guess.pipeline.label(), file.to_owned()];
         return Err(PlacementError::Ambiguous { workload: subject.workload.clone(), origins, files: Vec::new() });
     };
-    Ok(selected.best_of_several().doubted([doubt]))
+    Ok(guess.doubted([doubt]))
 }
 
 /// Reports a file with values for a release that has none. They may wait for a deploy, or be another environment's.

@@ -198,9 +198,18 @@ impl<'a> InstalledValues<'a> {
             && !self.has_other_image(values)
     }
 
-    /// The files that have its values at some of the paths, and no other image. A fact may contradict them.
-    pub(super) fn files_with_values_at(&self, paths: &[JsonPath]) -> Vec<&'a str> {
-        self.find_files(paths, |values| self.count_supplied(values, paths) > 0 && !self.has_other_image(values))
+    /// The files that set one of its keys to any value, and have no other image.
+    pub(super) fn files_with_its_keys(&self) -> Vec<&'a str> {
+        let paths = leaves(self.config).into_keys().collect::<Vec<_>>();
+        self.find_files(&paths, |values| {
+            paths.iter().any(|path| !json::get(values, path).is_null()) && !self.has_other_image(values)
+        })
+    }
+
+    /// Whether a file has any of the installed values. A fact may contradict it.
+    pub(super) fn shares_a_value_with(&self, file: &str) -> bool {
+        let paths = leaves(self.config).into_keys().collect::<Vec<_>>();
+        self.documents(file).iter().any(|values| self.count_supplied(values, &paths) > 0)
     }
 
     fn count_supplied(&self, values: &Value, paths: &[JsonPath]) -> usize {

@@ -65,10 +65,9 @@ fn similar_files<'a>(installed: InstalledValues<'a>, layers: &[String]) -> Vec<&
     let Some((last, below)) = layers.split_last() else { return Vec::new() };
     let own = Mismatch::between(&installed.merged(layers), installed.config);
     let supplied = facts(installed.config).len().saturating_sub(own.live.len());
-    let paths = leaves(installed.config).into_keys().collect::<Vec<_>>();
 
     let mut similar = Vec::new();
-    for file in installed.files_with_values_at(&paths).into_iter().filter(|file| file != last) {
+    for file in installed.files_with_its_keys().into_iter().filter(|file| file != last) {
         let values = installed.merged(&[below, &[file.to_owned()]].concat());
         let other = Mismatch::between(&values, installed.config);
         let lacking =
