@@ -83,6 +83,10 @@ pub(crate) enum Doubt {
     ChangedByHand {
         other: String,
     },
+    /// `other` has live values that the source contradicts.
+    OtherFitsBetter {
+        other: String,
+    },
     /// The checkout lacks `other`, which fits the workload better.
     OnlyOnDefaultBranch {
         other: String,
@@ -151,6 +155,7 @@ impl Doubt {
             | Self::RevisionOfOtherSource { .. }
             | Self::TemplateOfOtherSource { .. }
             | Self::ChangedByHand { .. }
+            | Self::OtherFitsBetter { .. }
             | Self::OnlyOnDefaultBranch { .. }
             | Self::MissingHistory(_)
             | Self::PodLabelsDiffer { .. }
@@ -195,6 +200,7 @@ impl Doubt {
                 | Self::RevisionOfOtherSource { .. }
                 | Self::TemplateOfOtherSource { .. }
                 | Self::ChangedByHand { .. }
+                | Self::OtherFitsBetter { .. }
                 | Self::OnlyOnDefaultBranch { .. }
         )
     }
@@ -254,6 +260,9 @@ impl fmt::Display for Doubt {
             }
             Self::ChangedByHand { other } => {
                 write!(f, "only a change since the last deploy rules out {other}, so it may be this cluster's source")
+            }
+            Self::OtherFitsBetter { other } => {
+                write!(f, "{other} fits the live workload better, so it may be this cluster's source")
             }
             Self::OnlyOnDefaultBranch { other } => {
                 write!(f, "{other} fits better, but only the default branch has it; update this checkout")
@@ -388,6 +397,7 @@ mod tests {
     #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
     #[case(Doubt::TemplateOfOtherSource { other: x(), revision: 1 }, NEVER)]
     #[case(Doubt::ChangedByHand { other: x() }, NEVER)]
+    #[case(Doubt::OtherFitsBetter { other: x() }, NEVER)]
     #[case(Doubt::OnlyOnDefaultBranch { other: x() }, NEVER)]
     #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]

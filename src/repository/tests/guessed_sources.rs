@@ -2,9 +2,10 @@
 
 use rstest::rstest;
 
-use super::deployed::{BEFORE, LONG_BEFORE, commit, manifests, release};
+use super::by_hand::applied;
+use super::deployed::{BEFORE, LONG_BEFORE, commit, manifests, release, with_level};
 use super::followed::Step::Us;
-use super::followed::{ADD, DEPLOY, NAME_US, Outcome, helmfile, outcome, plain_helm, verified};
+use super::followed::{ADD, DEPLOY, NAME_US, Outcome, doubted, helmfile, outcome, plain_helm, verified};
 use super::*;
 
 fn flag_of_guess(tree: &WorkTree) -> Option<&'static str> {
@@ -81,4 +82,60 @@ fn even_the_only_values_file_is_a_guess() {
 
     tree.options.naming.values_file = Some("us.yaml".to_owned());
     assert_eq!(flag_of_guess(&tree), None);
+}
+
+/// Only `us/web.yaml` names the namespace. `eu/web.yaml` has the level `debug`, and needs `kubectl apply -n`.
+#[rstest]
+#[case::that_fits_better("debug", doubted("us"))]
+#[case::that_fits_worse("info", verified("us"))]
+#[case::that_differs_too("error", verified("us"))]
+fn a_manifest_without_a_namespace_is_a_rival(#[case] live_level: &str, #[case] want: Outcome) {
+    let mut tree = manifests(LONG_BEFORE);
+    let in_shop = with_level("info").replace("name: web", "name: web\n  namespace: shop");
+    commit(&mut tree, LONG_BEFORE, "us/web.yaml", &in_shop);
+    tree.live.workload["metadata"]["namespace"] = json!("shop");
+    tree.live.workload["spec"] = json_documents(&with_level(live_level))[0]["spec"].clone();
+
+    assert_eq!(outcome(&tree), want);
+    assert_eq!(flag_of_guess(&tree), Some("--file"));
+
+    // The same setting may come from a change by hand.
+    assert_eq!(outcome(&applied(tree, &in_shop)), verified("us"));
+}
+
+/// `staging` builds on `lower`, and changes its level from `debug` to the live `info`.
+#[rstest]
+#[case::production_after_a_change_by_hand("prod", "debug", true, false)]
+#[case::staging("prod", "info", true, true)]
+#[case::an_ordinary_base("base", "debug", false, true)]
+#[ignore = "needs kubectl"]
+fn an_environment_below_the_overlay_is_a_rival(
+    #[case] lower: &str,
+    #[case] applied_level: &str,
+    #[case] is_guess: bool,
+    #[case] is_verified: bool,
+) {
+    let overlay = format!("resources: [../{lower}]\npatches: [{{path: level.yaml}}]\n");
+    let mut tree = WorkTree::new(&[
+        (&format!("{lower}/kustomization.yaml"), "resources: [web.yaml]\n"),
+        (&format!("{lower}/web.yaml"), &with_level("debug")),
+        ("staging/kustomization.yaml", &overlay),
+        ("staging/level.yaml", &with_level("info")),
+    ]);
+    tree.live.workload = json_documents(&with_level("info")).remove(0);
+
+    let source = applied(tree, &with_level(applied_level)).identify().unwrap();
+
+    assert_eq!(source.pipeline.label(), "staging/kustomization.yaml");
+    assert_eq!([source.is_best_of_several, source.doubts.is_empty()], [is_guess, is_verified]);
+}
+
+#[test]
+fn a_directory_with_several_sources_leaves_a_guess() {
+    let mut tree = manifests(LONG_BEFORE);
+    commit(&mut tree, LONG_BEFORE, "all/eu.yaml", &with_level("debug"));
+    commit(&mut tree, LONG_BEFORE, "all/us.yaml", &with_level("info"));
+    tree.options.naming.file = Some("all".to_owned());
+
+    assert_eq!(flag_of_guess(&tree), Some("--file"));
 }

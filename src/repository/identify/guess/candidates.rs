@@ -12,6 +12,7 @@ use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
+use super::unowned::stages_below;
 use super::workload_rivals::doubt_about_rivals;
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
@@ -196,10 +197,14 @@ fn select_by_facts(
 ) -> Result<Source, PlacementError> {
     let subject = sought.subject;
     prefer(&mut sources, |source| source.rendered.is_some());
-    prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
 
     // For a Helm release, `confirm.rs` and `helmfile.rs` weigh the rivals.
-    let guessed_among = (subject.live.is_unmanaged() && !naming.names_source()).then(|| sources.clone());
+    let is_named = naming.names_source() && sources.len() == 1;
+    let guessed_among = (subject.live.is_unmanaged() && !is_named).then(|| sources.clone());
+
+    prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
+    // `--file` leaves several if it names their directory, or a file that they share.
+    let is_chosen_by_facts = sources.len() > 1 && !naming.names_source();
 
     rule_out(&mut sources, |source| lasting_owner_mismatch(subject, snapshot, &source.pipeline, &source.resolved));
     let remaining = rule_out(&mut sources, |Source { pipeline, resolved, .. }| {
@@ -239,7 +244,10 @@ fn select_by_facts(
 
     let mut selected = sources.swap_remove(0);
     if let Some(all) = guessed_among {
-        selected = check_guess(subject, snapshot, selected, &all);
+        selected = check_guess(subject, snapshot, selected, all);
+        if is_chosen_by_facts {
+            selected = selected.check_history(subject);
+        }
     }
     let Some(failure) = unresolved_alternative(subject, snapshot, &selected.pipeline, failures) else {
         return Ok(selected);
@@ -249,10 +257,13 @@ fn select_by_facts(
     Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
 }
 
-fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, all: &[Source]) -> Source {
-    let doubt = doubt_about_rivals(subject, snapshot, &selected, all);
+fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, mut all: Vec<Source>) -> Source {
+    let (below, _) = render_candidates(subject, snapshot, &selected.naming, stages_below(subject, &selected));
+    all.extend(below);
+
+    let doubt = doubt_about_rivals(subject, snapshot, &selected, &all);
     let selected = selected.doubted(doubt);
-    if all.len() > 1 { selected.best_of_several().check_history(subject) } else { selected }
+    if all.len() > 1 { selected.best_of_several() } else { selected }
 }
 
 /// A file that selects `source` among `all` when it is named with a flag.

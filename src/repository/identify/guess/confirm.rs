@@ -7,6 +7,7 @@ use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
 use super::release::{InstalledValues, former_versions, installed_values, is_or_was_identical};
 use super::similar::{Rival, alternatives, strongest_rival};
+use super::unowned::bases_of;
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::declaration::looks_shared;
 use crate::repository::discovery::pipeline::Pipeline;
@@ -143,11 +144,9 @@ fn found_only_by_name(sought: Sought<'_>, snapshot: Snapshot<'_>, leaf: &Build) 
 /// Names a base that may have been applied directly, in which case its overlays are other environments.
 fn possible_base(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: &Source) -> Option<Doubt> {
     selected.rendered.as_ref().filter(|_| subject.live.workload["spec"].is_object())?;
-    let (inputs, label) = (subject.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
-    let readers = subject.definitions().into_iter().flat_map(|file| subject.catalog.readers(file));
-    let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
+    let label = selected.resolved.leaf.label();
     let live = &subject.live.workload;
-    bases.find_map(|file| {
+    bases_of(subject, selected).into_iter().find_map(|file| {
         let base = rendered_by(subject, snapshot, &Pipeline::of(Build::of_file(file)))?;
         let overlay = selected.rendered.clone()?;
         if is_closer_to_base(live, &base, &overlay) {

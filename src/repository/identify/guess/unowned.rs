@@ -4,12 +4,13 @@ use super::release::{
     InstalledValues, drop_files_of_other_releases, former_versions, installed_values, prefer_identical,
 };
 use crate::repository::Naming;
+use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, child, default_values, is_kustomization};
-use crate::repository::identify::Sought;
+use crate::repository::identify::{Sought, Source};
 
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
@@ -39,6 +40,26 @@ pub(crate) fn unowned_pipelines(sought: Sought<'_>, snapshot: Snapshot<'_>, nami
     }
     pipelines.extend(installed_chart_builds(sought, snapshot, naming).into_iter().map(Pipeline::of));
     pipelines
+}
+
+/// The kustomizations on which a source builds, and that have the workload too.
+pub(super) fn bases_of<'a>(subject: Subject<'a>, source: &Source) -> Vec<&'a str> {
+    let inputs = subject.catalog.inputs(&source.resolved.leaf);
+    let label = source.resolved.leaf.label();
+
+    let readers = subject.definitions().into_iter().flat_map(|file| subject.catalog.readers(file));
+    readers.filter(|file| *file != label && inputs.kustomizations.contains(*file)).collect()
+}
+
+/// The bases that are environments themselves, as where staging builds on production. An owner would name one of them.
+pub(super) fn stages_below(subject: Subject<'_>, source: &Source) -> Vec<Pipeline> {
+    if subject.live.owner().is_some() {
+        return Vec::new();
+    }
+
+    let label = source.resolved.leaf.label();
+    let stages = bases_of(subject, source).into_iter().filter(|base| is_sibling_stage(base, &label));
+    stages.map(|base| Pipeline::of(Build::of_file(base))).collect()
 }
 
 /// The pipelines that read a values file, or else a Helm build of it.

@@ -4,6 +4,7 @@
 //! | the other source | why it may be the real one |
 //! |---|---|
 //! | differs from the workload only in what was changed by hand | `kubectl set env` or `kubectl rollout undo` |
+//! | fits better, but names no namespace | `kubectl apply -n` |
 //! | has the deployed replicas and resources, which the chosen one has not had | a deploy of uncommitted files |
 //! | has had the oldest pod templates of the workload, which the chosen one has not | a deploy of files that git lacks |
 //! | fits better, but only the default branch has it | the checkout is older than the environment |
@@ -74,6 +75,7 @@ pub(super) fn doubt_about_rivals(
 
     choice
         .by_hand_edits(&others)
+        .or_else(|| choice.by_better_fit(&others))
         .or_else(|| choice.by_sizes(&others))
         .or_else(|| choice.by_earlier_templates(&others))
         .or_else(|| choice.by_new_files())
@@ -101,6 +103,18 @@ impl Choice<'_> {
         let mut ruled_out = others.iter().filter(|other| self.chosen.mismatch.rules_out(&other.mismatch));
         let rival = ruled_out.find(|other| !own.rules_out(&other.mismatch.without_hand_edits(live)))?;
         Some(Doubt::ChangedByHand { other: rival.name.clone() })
+    }
+
+    /// The choice prefers a source that names the namespace, whatever the facts say.
+    fn by_better_fit(&self, others: &[Fit]) -> Option<Doubt> {
+        let live = &self.subject.live.workload;
+        let own = self.chosen.mismatch.without_hand_edits(live);
+
+        let rival = others.iter().find(|other| {
+            let mismatch = other.mismatch.without_hand_edits(live);
+            mismatch.corrects(&own) && mismatch.rules_out(&own)
+        })?;
+        Some(Doubt::OtherFitsBetter { other: rival.name.clone() })
     }
 
     fn by_sizes(&self, others: &[Fit]) -> Option<Doubt> {
