@@ -87,6 +87,10 @@ pub(crate) enum Doubt {
     OtherFitsBetter {
         other: String,
     },
+    /// `.kapr.yaml` names `other` for another workload of the namespace, and it has this one too.
+    DeclaredForNeighbor {
+        other: String,
+    },
     /// The checkout lacks `other`, which fits the workload better.
     OnlyOnDefaultBranch {
         other: String,
@@ -156,6 +160,7 @@ impl Doubt {
             | Self::TemplateOfOtherSource { .. }
             | Self::ChangedByHand { .. }
             | Self::OtherFitsBetter { .. }
+            | Self::DeclaredForNeighbor { .. }
             | Self::OnlyOnDefaultBranch { .. }
             | Self::MissingHistory(_)
             | Self::PodLabelsDiffer { .. }
@@ -201,6 +206,7 @@ impl Doubt {
                 | Self::TemplateOfOtherSource { .. }
                 | Self::ChangedByHand { .. }
                 | Self::OtherFitsBetter { .. }
+                | Self::DeclaredForNeighbor { .. }
                 | Self::OnlyOnDefaultBranch { .. }
         )
     }
@@ -264,6 +270,10 @@ impl fmt::Display for Doubt {
             Self::OtherFitsBetter { other } => {
                 write!(f, "{other} fits the live workload better, so it may be this cluster's source")
             }
+            Self::DeclaredForNeighbor { other } => write!(
+                f,
+                "{CONFIG_FILE} names {other} for this namespace, but another source fits better; choose with --file"
+            ),
             Self::OnlyOnDefaultBranch { other } => {
                 write!(f, "{other} fits better, but only the default branch has it; update this checkout")
             }
@@ -398,6 +408,7 @@ mod tests {
     #[case(Doubt::TemplateOfOtherSource { other: x(), revision: 1 }, NEVER)]
     #[case(Doubt::ChangedByHand { other: x() }, NEVER)]
     #[case(Doubt::OtherFitsBetter { other: x() }, NEVER)]
+    #[case(Doubt::DeclaredForNeighbor { other: x() }, NEVER)]
     #[case(Doubt::OnlyOnDefaultBranch { other: x() }, NEVER)]
     #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]
     #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]

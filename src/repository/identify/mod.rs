@@ -17,11 +17,14 @@ pub(crate) mod installed;
 pub(crate) mod question;
 mod source;
 
+use std::path::Path;
+
 pub(crate) use self::guess::candidates::select_among;
 pub(crate) use self::guess::declaration_check::Findings;
 use self::guess::helmfile::{check_environment, helmfile_candidates};
 use self::guess::misnamed::better_source_note;
 use self::guess::search::select;
+use self::guess::unowned::unowned_pipelines;
 use self::installed::lookalike_note;
 pub(crate) use self::source::{Basis, Scope, Source};
 use super::committed::SourceQuery;
@@ -142,22 +145,49 @@ fn reads_named_file_in(subject: Subject<'_>, naming: &Naming, source: &Source) -
     naming.named_file().is_some_and(reads)
 }
 
-/// If several sources fit, the overlay that is saved for the other workloads of the namespace decides.
+/// The overlays that are saved for the other workloads of the namespace break a tie, and confirm or contradict a guess.
 fn search(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
-    let origins = match select(sought, snapshot, naming) {
-        Err(PlacementError::Ambiguous { origins, .. }) if !naming.saved_overlays.is_empty() => origins,
-        selected => return selected,
-    };
-
-    let mut fitting = Vec::new();
-    for path in &naming.saved_overlays {
-        let overlay = Naming { file: Some(path.clone()), ..naming.clone() };
-        let source = select(sought.without_twins(), snapshot, &overlay).ok();
-        fitting.extend(source.filter(|source| origins.contains(&source.pipeline.label())));
+    let selected = select(sought, snapshot, naming);
+    if naming.saved_overlays.is_empty() {
+        return selected;
     }
-    fitting.dedup_by(|one, other| one.pipeline == other.pipeline);
 
-    fitting.pop().filter(|_| fitting.is_empty()).map_or_else(|| select(sought, snapshot, naming), Ok)
+    match selected {
+        Err(PlacementError::Ambiguous { ref origins, .. }) => {
+            let mut fitting = saved_sources(sought, snapshot, naming);
+            fitting.retain(|source| origins.contains(&source.pipeline.label()));
+            fitting.dedup_by(|one, other| one.pipeline == other.pipeline);
+
+            fitting.pop().filter(|_| fitting.is_empty()).map_or(selected, Ok)
+        }
+        Ok(guess) if guess.is_best_of_several && sought.subject.live.is_unmanaged() => {
+            Ok(compare_with_saved(sought, snapshot, naming, guess))
+        }
+        _ => selected,
+    }
+}
+
+fn compare_with_saved(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, guess: Source) -> Source {
+    // Each application may have an entry, and few of them can have this workload.
+    let candidates = unowned_pipelines(sought, snapshot, naming).iter().map(Pipeline::label).collect::<Vec<_>>();
+    let mut related = naming.clone();
+    related.saved_overlays.retain(|path| candidates.iter().any(|label| Path::new(label).starts_with(path)));
+
+    let mut declared = saved_sources(sought, snapshot, &related);
+    declared.retain(|source| !source.is_best_of_several);
+    if declared.iter().any(|source| source.pipeline == guess.pipeline) {
+        return Source { is_best_of_several: false, ..guess };
+    }
+    guess.doubted(declared.first().map(|source| Doubt::DeclaredForNeighbor { other: source.pipeline.label() }))
+}
+
+/// The workload's source in each overlay that is saved for its namespace.
+fn saved_sources(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Source> {
+    let sources = naming.saved_overlays.iter().filter_map(|path| {
+        let overlay = Naming { file: Some(path.clone()), ..naming.clone() };
+        select(sought.without_twins(), snapshot, &overlay).ok()
+    });
+    sources.collect()
 }
 
 /// The source that `earlier` was at another commit, whose branch may have moved it or changed its owner.

@@ -139,3 +139,23 @@ fn a_directory_with_several_sources_leaves_a_guess() {
 
     assert_eq!(flag_of_guess(&tree), Some("--file"));
 }
+
+#[rstest]
+#[case::for_the_guessed_directory("us", verified("us"), None)]
+#[case::for_another_environment("eu", doubted("us"), Some("--file"))]
+#[case::for_a_directory_without_the_workload("api", verified("us"), Some("--file"))]
+fn the_entry_of_a_neighbor_confirms_or_contradicts_a_guess(
+    #[case] path: &str,
+    #[case] want: Outcome,
+    #[case] flag: Option<&str>,
+) {
+    let mut tree = manifests(LONG_BEFORE);
+    tree.put("api/api.yaml", &WEB.replace("name: web", "name: api"));
+    tree.put(CONFIG_FILE, &format!("overlays: [{{namespace: shop, workload: deployment/api, path: {path}}}]\n"));
+
+    assert_eq!(outcome(&tree), want);
+    assert_eq!(flag_of_guess(&tree), flag);
+
+    tree.options.naming.file = Some("us".to_owned());
+    assert_eq!(outcome(&tree), verified("us"));
+}
