@@ -3,7 +3,7 @@
 use rstest::rstest;
 
 use super::by_hand::applied;
-use super::deployed::{BEFORE, LONG_BEFORE, commit, manifests, release, with_level};
+use super::deployed::{AFTER, BEFORE, LONG_BEFORE, commit, git, manifests, release, with_level};
 use super::followed::Step::Us;
 use super::followed::{ADD, DEPLOY, NAME_US, Outcome, doubted, helmfile, outcome, plain_helm, verified};
 use super::*;
@@ -128,6 +128,50 @@ fn an_environment_below_the_overlay_is_a_rival(
 
     assert_eq!(source.pipeline.label(), "staging/kustomization.yaml");
     assert_eq!([source.is_best_of_several, source.doubts.is_empty()], [is_guess, is_verified]);
+}
+
+/// The overlay sets a request, and perhaps a namespace. The base has 100m.
+#[rstest]
+#[case::only_the_base_has_the_live_sizes("", "50m", "100m", true, false)]
+#[case::the_same_with_a_namespace("namespace: shop", "50m", "100m", true, false)]
+#[case::both_have_them("", "100m", "100m", true, true)]
+#[case::only_the_overlay_has_them("", "50m", "50m", false, true)]
+#[case::only_the_overlay_has_the_namespace("namespace: shop", "100m", "100m", false, true)]
+#[ignore = "needs kubectl"]
+fn a_base_may_have_been_applied(
+    #[case] namespace: &str,
+    #[case] in_overlay: &str,
+    #[case] deployed: &str,
+    #[case] is_guess: bool,
+    #[case] is_verified: bool,
+) {
+    let mut tree = with_overlay(namespace, in_overlay);
+    tree.live.workload = json_documents(&WEB.replace("100m", deployed)).remove(0);
+    tree.live.workload["metadata"]["namespace"] = json!("shop");
+
+    let source = tree.identify().unwrap();
+
+    assert_eq!([source.is_best_of_several, source.doubts.is_empty()], [is_guess, is_verified]);
+}
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_request_that_waits_for_its_deploy_does_not_speak_for_the_base() {
+    let mut tree = with_overlay("namespace: shop", "100m");
+    tree.live.workload = json_documents(WEB).remove(0);
+    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": BEFORE});
+
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
+    commit(&mut tree, AFTER, "large/size.yaml", &WEB.replace("100m", "50m"));
+
+    assert_eq!(tree.identify().unwrap().doubts.text(), None);
+}
+
+fn with_overlay(namespace: &str, request: &str) -> WorkTree {
+    let overlay = format!("resources: [../base]\npatches: [{{path: size.yaml}}]\n{namespace}\n");
+    let patch = WEB.replace("100m", request);
+    WorkTree::new(&BASE).with(&[("large/kustomization.yaml", &overlay), ("large/size.yaml", &patch)])
 }
 
 #[test]

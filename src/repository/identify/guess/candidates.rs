@@ -12,8 +12,8 @@ use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
-use super::unowned::stages_below;
-use super::workload_rivals::doubt_about_rivals;
+use super::unowned::bases_of;
+use super::workload_rivals::{doubt_about_rivals, may_be_applied};
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
@@ -244,7 +244,7 @@ fn select_by_facts(
 
     let mut selected = sources.swap_remove(0);
     if let Some(all) = guessed_among {
-        selected = check_guess(subject, snapshot, selected, all);
+        selected = check_guess(subject, snapshot, selected, &all);
         if is_chosen_by_facts {
             selected = selected.check_history(subject);
         }
@@ -257,11 +257,26 @@ fn select_by_facts(
     Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
 }
 
-fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, mut all: Vec<Source>) -> Source {
-    let (below, _) = render_candidates(subject, snapshot, &selected.naming, stages_below(subject, &selected));
-    all.extend(below);
+/// A base is no candidate, and yet it may have been applied in place of its overlay. An owner would name it.
+pub(super) fn weigh_bases(subject: Subject<'_>, snapshot: Snapshot<'_>, overlay: Source) -> Source {
+    let live = subject.live;
+    if !live.is_unmanaged() || live.owner().is_some() || !live.workload["spec"].is_object() {
+        return overlay;
+    }
 
-    let doubt = doubt_about_rivals(subject, snapshot, &selected, &all);
+    let bases = bases_of(subject, &overlay).into_iter().map(|base| Pipeline::of(Build::of_file(base)));
+    let (mut all, _) = render_candidates(subject, snapshot, &overlay.naming, bases.collect());
+    all.retain(|base| may_be_applied(subject, base, &overlay));
+    if all.is_empty() {
+        return overlay;
+    }
+
+    all.push(overlay.clone());
+    check_guess(subject, snapshot, overlay, &all)
+}
+
+fn check_guess(subject: Subject<'_>, snapshot: Snapshot<'_>, selected: Source, all: &[Source]) -> Source {
+    let doubt = doubt_about_rivals(subject, snapshot, &selected, all);
     let selected = selected.doubted(doubt);
     if all.len() > 1 { selected.best_of_several() } else { selected }
 }

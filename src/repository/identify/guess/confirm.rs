@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::candidates::weigh_bases;
 use super::declaration_check::check_declared_release;
 use super::deployed::rendered_by;
 use super::facts::{Mismatch, contradictions, is_closer_to_base};
@@ -38,6 +39,7 @@ pub(super) fn confirm(
     let mut selected = selected.doubted(mismatch);
     if naming.named_file().is_none() {
         selected = weigh_similar_files(subject, snapshot, selected)?;
+        selected = weigh_bases(subject, snapshot, selected);
 
         let doubts = [
             without_installed_values(subject, &selected),

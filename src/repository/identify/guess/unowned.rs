@@ -4,7 +4,6 @@ use super::release::{
     InstalledValues, drop_files_of_other_releases, former_versions, installed_values, prefer_identical,
 };
 use crate::repository::Naming;
-use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::chain::HELM_RELEASE_SOURCE;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
@@ -49,17 +48,6 @@ pub(super) fn bases_of<'a>(subject: Subject<'a>, source: &Source) -> Vec<&'a str
 
     let readers = subject.definitions().into_iter().flat_map(|file| subject.catalog.readers(file));
     readers.filter(|file| *file != label && inputs.kustomizations.contains(*file)).collect()
-}
-
-/// The bases that are environments themselves, as where staging builds on production. An owner would name one of them.
-pub(super) fn stages_below(subject: Subject<'_>, source: &Source) -> Vec<Pipeline> {
-    if subject.live.owner().is_some() {
-        return Vec::new();
-    }
-
-    let label = source.resolved.leaf.label();
-    let stages = bases_of(subject, source).into_iter().filter(|base| is_sibling_stage(base, &label));
-    stages.map(|base| Pipeline::of(Build::of_file(base))).collect()
 }
 
 /// The pipelines that read a values file, or else a Helm build of it.
