@@ -115,7 +115,8 @@ pub struct LiveSource {
     pub ancestors: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
     pub release: Option<Value>,
-    /// The pod templates that the workload has had, oldest first. They are only read if it has no owner and no release.
+    /// The pod templates that the workload has had, oldest first. They are only read if it has no owner and no release,
+    /// and if its source is edited or the branch touches it.
     pub templates: Arc<[KeptTemplate]>,
     /// Those of all releases, as far as they are known. They show which values files belong to other charts.
     pub release_names: BTreeSet<String>,

@@ -68,10 +68,15 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
     if live.release.is_some() && owner.is_none() {
         live.release_names = session.cluster.release_names(&session.connection).await;
     }
-    if clone.is_some() && live.is_unmanaged() {
+    live
+}
+
+/// Adds what can raise a doubt about a guessed source. It costs a request, so a search through the workloads of a cluster
+/// leaves it out.
+pub(crate) async fn add_templates(session: &Session, live: &mut LiveSource) {
+    if live.is_unmanaged() {
         live.templates = Box::pin(kept_templates(&session.connection.read, &live.workload)).await.into();
     }
-    live
 }
 
 async fn add_ancestors(session: &Session, live: &mut LiveSource) {

@@ -25,7 +25,7 @@ use crate::repository::{
     Advice, Fit, Naming, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck,
     TakeOut, Tools,
 };
-use crate::workflows::live_source::live_source;
+use crate::workflows::live_source::{add_templates, live_source};
 use crate::workflows::local_clone::LocalClone;
 use crate::workflows::operated::CustomResource;
 use crate::workflows::renderers::blocking;
@@ -125,7 +125,7 @@ impl Planner {
         workload: &WorkloadRef,
         signals: &Signals,
     ) -> CommandResult<Fit> {
-        let reading = live_source(session, Some(&self.clone), workload);
+        let reading = self.live_source(session, workload);
         // The placement reports a workload that cannot be read.
         let live = signals.interruptible("interrupted", reading).await?.unwrap_or_default();
 
@@ -150,7 +150,7 @@ impl Planner {
 
         let reads = workloads.iter().map(async |&workload| {
             // The placement reports a workload that cannot be read.
-            let live = live_source(session, Some(&self.clone), workload).await.ok();
+            let live = self.live_source(session, workload).await.ok();
             Ok(live.map(|live| SourceQuery { workload: workload.clone(), live, options: self.options.clone() }))
         });
         let selected = signals.interruptible("interrupted", read_concurrently(reads)).await??;
@@ -239,9 +239,14 @@ impl Planner {
         }
     }
 
+    async fn live_source(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
+        let mut live = live_source(session, Some(&self.clone), workload).await?;
+        add_templates(session, &mut live).await;
+        Ok(live)
+    }
+
     async fn sources(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<Sources> {
-        let clone = Some(&self.clone);
-        let own = live_source(session, clone, workload).await?;
+        let own = self.live_source(session, workload).await?;
         let has_operator = OperatorOwner::of(&own.workload["metadata"]).is_some_and(|owner| owner.decides_template());
         let (Some(known), true) = (&self.custom_resources, has_operator) else {
             return Ok(Sources { own, of_operator: None });
@@ -256,7 +261,7 @@ impl Planner {
             return Ok(Sources { own, of_operator: None });
         };
         let operated = Some(resource.operating(own.workload.clone()));
-        let of_operator = Some(LiveSource { operated, ..resource.source(session, clone).await });
+        let of_operator = Some(LiveSource { operated, ..resource.source(session, Some(&self.clone)).await });
         Ok(Sources { own, of_operator })
     }
 
@@ -364,7 +369,7 @@ impl Planner {
     ) -> CommandResult<Vec<PredictedRender>> {
         let mut requests = Vec::new();
         for ExpectedEdit { workload, desired, take_out } in expected {
-            let reading = live_source(session, Some(&self.clone), &workload);
+            let reading = self.live_source(session, &workload);
             // The placement reports a workload that cannot be read.
             let Ok(live) = signals.interruptible("interrupted", reading).await? else { continue };
             requests.push(Request { workload, live, desired, take_out });
@@ -397,7 +402,7 @@ impl Planner {
         let mut confirmation = blocking(&self.tools, signals, check_predictions).await?;
 
         for (workload, placed) in placed.filter(|(_, placed)| placed.is_schema_unchecked) {
-            let reading = live_source(session, Some(&self.clone), workload);
+            let reading = self.live_source(session, workload);
             let live = signals.interruptible("interrupted", reading).await??;
             let (repository, placement) = (self.repository.clone(), placed.clone());
             let check =

@@ -54,7 +54,7 @@ use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::images::OtherImage;
 use crate::repository::live::LiveSource;
 use crate::repository::{Doubts, Naming, PlacementOptions, Tools};
-use crate::workflows::live_source::live_source;
+use crate::workflows::live_source::{add_templates, live_source};
 use crate::workflows::local_clone::LocalClone;
 
 pub(crate) struct BranchReader {
@@ -230,6 +230,9 @@ impl BranchReader {
         deployed: Arc<Deployed>,
         files: BTreeSet<String>,
     ) -> CommandResult<Reading> {
+        let reading = add_templates(&self.session, &mut Arc::make_mut(&mut query).live);
+        self.signals.interruptible("interrupted", reading).await?;
+
         let proposals = proposals::Proposals::of(&query, &deployed, &files);
         let mut base = self.render(&deployed.base, &query, None).await?;
         // `commit -f --file` has told these sources apart.

@@ -7,7 +7,7 @@ use kapr::sandbox::{DenyRule, Fault, LoggedRequest, StatusError};
 use rstest::rstest;
 
 use super::{PLAN, PROPOSE, VALUES, assert_file_has, on_branch, roll_out_branch, team, words};
-use crate::world::Shop;
+use crate::world::{Shop, deployment, resources};
 
 fn names(count: usize) -> Vec<String> {
     (0..count).map(|index| format!("app{index:02}")).collect()
@@ -80,6 +80,22 @@ async fn thirty_workloads_cost_at_most_twelve_times_the_requests_of_three() {
             assert!(many.reads <= few.reads + 10, "{command}: {} and {} reads", few.reads, many.reads);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_revisions_of_a_workload_from_another_repository_are_not_read() {
+    let shop = on_branch(team()).await;
+    let mut foreign = deployment("worker", 1, &resources(VALUES));
+    foreign["metadata"]["namespace"] = "tenant".into();
+    let manifests = format!("apiVersion: v1\nkind: Namespace\nmetadata: {{name: tenant}}\n---\n{foreign}");
+    shop.sandbox.apply_yaml(&manifests).await.unwrap();
+    shop.settle().await;
+
+    shop.sandbox.clear_requests();
+    shop.kapr("plan -A --from git --exit-code").await.exits_with(10);
+
+    let paths = shop.requests().into_iter().map(|request| request.path).collect::<Vec<_>>();
+    assert!(!paths.iter().any(|path| path.ends_with("/tenant/replicasets")), "{paths:#?}");
 }
 
 #[tokio::test(start_paused = true)]
