@@ -230,8 +230,7 @@ impl BranchReader {
         deployed: Arc<Deployed>,
         files: BTreeSet<String>,
     ) -> CommandResult<Reading> {
-        let reading = add_templates(&self.session, &mut Arc::make_mut(&mut query).live);
-        self.signals.interruptible("interrupted", reading).await?;
+        self.add_templates(&mut query).await?;
 
         let proposals = proposals::Proposals::of(&query, &deployed, &files);
         let mut base = self.render(&deployed.base, &query, None).await?;
@@ -357,6 +356,12 @@ impl BranchReader {
         let reading = live_source(&self.session, Some(&self.clone), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
         self.query_of(workload, live).await
+    }
+
+    /// Must precede a render whose doubts are reported, or for which a deploy command is suggested.
+    async fn add_templates(&self, query: &mut Arc<SourceQuery>) -> CommandResult<()> {
+        let reading = add_templates(&self.session, &mut Arc::make_mut(query).live);
+        self.signals.interruptible("interrupted", reading).await
     }
 
     async fn query_of(

@@ -109,7 +109,7 @@ impl BranchReader {
         now: &str,
         changed: &BTreeSet<String>,
     ) -> CommandResult<Result<Option<MergedChange>, PlacementError>> {
-        let query = match self.query(workload).await? {
+        let mut query = match self.query(workload).await? {
             Ok(query) => query,
             Err(error) => return Ok(Err(error)),
         };
@@ -118,6 +118,7 @@ impl BranchReader {
             return Ok(Ok(None));
         }
 
+        self.add_templates(&mut query).await?;
         let current = match self.render(now, &query, None).await? {
             Ok(current) => current,
             Err(error) => return Ok(Err(error)),
