@@ -136,6 +136,7 @@ fn an_environment_below_the_overlay_is_a_rival(
 #[case::the_same_with_a_namespace("namespace: shop", "50m", "100m", true, false)]
 #[case::both_have_them("", "100m", "100m", true, true)]
 #[case::only_the_overlay_has_them("", "50m", "50m", false, true)]
+#[case::neither_has_them("namespace: shop", "50m", "70m", true, true)]
 #[case::only_the_overlay_has_the_namespace("namespace: shop", "100m", "100m", false, true)]
 #[ignore = "needs kubectl"]
 fn a_base_may_have_been_applied(
@@ -152,6 +153,24 @@ fn a_base_may_have_been_applied(
     let source = tree.identify().unwrap();
 
     assert_eq!([source.is_best_of_several, source.doubts.is_empty()], [is_guess, is_verified]);
+}
+
+/// The overlay sets two replicas, and the base leaves them out. The workload has the base's request.
+#[rstest]
+#[case::the_deploy_has_set_other_replicas("100m", 5, true)]
+#[case::the_deploy_has_left_them_out("100m", 1, true)]
+#[case::the_replicas_are_those_of_the_overlay("50m", 2, true)]
+#[case::nothing_is_from_the_overlay("50m", 1, false)]
+#[ignore = "needs kubectl"]
+fn only_resources_speak_for_a_base(#[case] in_overlay: &str, #[case] replicas: u64, #[case] is_verified: bool) {
+    let mut tree = with_overlay("namespace: shop\nreplicas: [{name: web, count: 2}]", in_overlay);
+    tree.live.workload = json_documents(WEB).remove(0);
+    tree.live.workload["metadata"]["namespace"] = json!("shop");
+    tree.live.workload["spec"]["replicas"] = json!(replicas);
+
+    let source = tree.identify().unwrap();
+
+    assert_eq!([source.is_best_of_several, source.doubts.is_empty()], [true, is_verified]);
 }
 
 #[test]

@@ -8,12 +8,13 @@
 
 use serde_json::{Value, json};
 
+use super::applied_base::BaseFit;
 use super::deployed::{files_of, lasting_mismatch, workload_mismatch};
 use super::facts::{Mismatch, Remaining, rule_out};
 use super::helmfile::distinguishing_file;
 use super::release::{installed_values, prefer_identical};
 use super::unowned::bases_of;
-use super::workload_rivals::{doubt_about_rivals, may_be_applied};
+use super::workload_rivals::doubt_about_rivals;
 use crate::manifest::tree;
 use crate::repository::committed::settings::mentions_resources;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
@@ -266,9 +267,10 @@ pub(super) fn weigh_bases(subject: Subject<'_>, snapshot: Snapshot<'_>, overlay:
 
     let bases = bases_of(subject, &overlay).into_iter().map(|base| Pipeline::of(Build::of_file(base)));
     let (mut all, _) = render_candidates(subject, snapshot, &overlay.naming, bases.collect());
-    all.retain(|base| may_be_applied(subject, base, &overlay));
+    let is_guess = all.iter().any(|base| BaseFit::of(subject, base, &overlay) != BaseFit::RuledOut);
+    all.retain(|base| BaseFit::of(subject, base, &overlay) == BaseFit::Rival);
     if all.is_empty() {
-        return overlay;
+        return if is_guess { overlay.best_of_several() } else { overlay };
     }
 
     all.push(overlay.clone());

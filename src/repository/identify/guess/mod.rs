@@ -3,6 +3,7 @@
 //! The table of layouts in docs/reference/commit.md is closed. Any other layout gets a declaration or a refusal, and no
 //! further rule here.
 
+mod applied_base;
 pub(super) mod candidates;
 mod confirm;
 pub(super) mod declaration_check;

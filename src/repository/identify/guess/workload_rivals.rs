@@ -21,7 +21,6 @@ use super::earlier_templates::EarlierTemplates;
 use super::facts::{Mismatch, is_resource, is_size};
 use super::past::{Past, SizeFit};
 use super::rival::Rivalry;
-use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
@@ -80,22 +79,6 @@ pub(super) fn doubt_about_rivals(
         .or_else(|| choice.by_sizes(&others))
         .or_else(|| choice.by_earlier_templates(&others))
         .or_else(|| choice.by_new_files())
-}
-
-/// Whether the cluster may run a base in place of the overlay. That is so if the base is an environment itself, as where
-/// staging builds on production, or if nothing shows that the overlay was applied.
-pub(super) fn may_be_applied(subject: Subject<'_>, base: &Source, overlay: &Source) -> bool {
-    if is_sibling_stage(&base.pipeline.label(), &overlay.pipeline.label()) {
-        return true;
-    }
-
-    let Some((base, overlay)) = base.rendered.as_ref().zip(overlay.rendered.as_ref()) else { return false };
-    let live = &subject.live.workload;
-    let is_ruled_out = Mismatch::of_workload(overlay, live).rules_out(&Mismatch::of_workload(base, live));
-
-    let deployed = deployed_manifest(live).unwrap_or_else(|| live.clone());
-    let has_same_namespace = json::namespace(base) == json::namespace(overlay);
-    !is_ruled_out && has_sizes(base, &deployed) && (has_same_namespace || !has_sizes(overlay, &deployed))
 }
 
 impl Fit {
@@ -227,7 +210,7 @@ impl Choice<'_> {
     }
 }
 
-fn deployed_manifest(live: &Value) -> Option<Value> {
+pub(super) fn deployed_manifest(live: &Value) -> Option<Value> {
     match LastDeploy::of(live) {
         LastDeploy::Manifest(manifest) => Some(manifest),
         LastDeploy::Managers(managers) => {
@@ -243,12 +226,12 @@ fn shared_names(path: &str, other: &str) -> usize {
 }
 
 /// A manifest without replicas leaves them to an autoscaler.
-fn has_sizes(rendered: &Value, workload: &Value) -> bool {
+pub(super) fn has_sizes(rendered: &Value, workload: &Value) -> bool {
     let replicas = rendered["spec"]["replicas"].as_u64();
     has_resources(rendered, workload) && replicas.is_none_or(|replicas| replicas == json::replicas(workload))
 }
 
-fn has_resources(rendered: &Value, workload: &Value) -> bool {
+pub(super) fn has_resources(rendered: &Value, workload: &Value) -> bool {
     json::containers(rendered).all(|(_, container)| {
         let resources = json::container_resources(workload, json::string(&container["name"]));
         resources.is_none_or(|resources| resources == json::resources(&container["resources"]))
