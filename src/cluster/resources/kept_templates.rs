@@ -52,7 +52,7 @@ pub(crate) async fn kept_templates(client: &Client, workload: &Value) -> Vec<Kep
     templates
 }
 
-/// The request is the one that reads the workload's view, so a snapshot already has its answer.
+/// The request must equal the one for the workload's view, so that a snapshot sends it only once.
 async fn list_revisions(client: &Client, workload: &Value) -> Option<Vec<Revision>> {
     let kind = WorkloadKind::from_kind(workload["kind"].as_str()?)?;
     let namespace = workload["metadata"]["namespace"].as_str();

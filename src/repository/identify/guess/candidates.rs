@@ -259,21 +259,28 @@ fn select_by_facts(
 }
 
 /// A base is no candidate, and yet it may have been applied in place of its overlay. An owner would name it.
-pub(super) fn weigh_bases(subject: Subject<'_>, snapshot: Snapshot<'_>, overlay: Source) -> Source {
+pub(super) fn weigh_bases(subject: Subject<'_>, snapshot: Snapshot<'_>, mut overlay: Source) -> Source {
     let live = subject.live;
     if !live.is_unmanaged() || live.owner().is_some() || !live.workload["spec"].is_object() {
         return overlay;
     }
 
     let bases = bases_of(subject, &overlay).into_iter().map(|base| Pipeline::of(Build::of_file(base)));
-    let (mut all, _) = render_candidates(subject, snapshot, &overlay.naming, bases.collect());
-    let is_guess = all.iter().any(|base| BaseFit::of(subject, base, &overlay) != BaseFit::RuledOut);
-    all.retain(|base| BaseFit::of(subject, base, &overlay) == BaseFit::Rival);
-    if all.is_empty() {
-        return if is_guess { overlay.best_of_several() } else { overlay };
+    let (bases, _) = render_candidates(subject, snapshot, &overlay.naming, bases.collect());
+
+    let mut rivals = Vec::new();
+    for base in bases {
+        match BaseFit::of(subject, &base, &overlay) {
+            BaseFit::RuledOut => {}
+            BaseFit::Possible => overlay = overlay.best_of_several(),
+            BaseFit::Rival => rivals.push(base),
+        }
+    }
+    if rivals.is_empty() {
+        return overlay;
     }
 
-    all.push(overlay.clone());
+    let all = [rivals, vec![overlay.clone()]].concat();
     check_guess(subject, snapshot, overlay, &all)
 }
 

@@ -119,13 +119,13 @@ fn weigh_similar_files(
     let others = if has_further_layer { Vec::new() } else { alternatives(subject, installed, files) };
 
     let rival = strongest_rival(subject, installed, files, &others);
-    // A missing commit would have to replace every value of an unlike file.
-    let has_like_file = others.iter().any(|file| installed.shares_a_value_with(file));
+    // The history matters only if another file has an installed value. Otherwise, a missing commit would have to supply all.
+    let needs_history = others.iter().any(|file| installed.shares_a_value_with(file));
 
     // The chart's defaults and `--set` can always give the same values as a file.
     let guess = Source { is_best_of_several: !files.is_empty(), ..selected.clone() };
     let Some(Rival { rivalry, file }) = rival else {
-        return Ok(if has_like_file { guess.check_history(subject) } else { guess });
+        return Ok(if needs_history { guess.check_history(subject) } else { guess });
     };
     let Some(doubt) = rivalry.doubt(file.to_owned()) else {
         let origins = vec![guess.pipeline.label(), file.to_owned()];

@@ -22,8 +22,8 @@ use crate::repository::json;
 /// The endings of the labels and annotations that a controller or `kubectl rollout restart` adds to a template.
 const ADDED_KEYS: [&str; 2] = ["pod-template-hash", "kubectl.kubernetes.io/restartedAt"];
 
-/// A variable counts twice, with its name and its value. A cluster that has changed more has probably moved to another
-/// overlay, as from a quickstart manifest.
+/// A cluster that has changed more has probably moved to another overlay, as from a quickstart manifest. A new environment
+/// variable counts as two fields: its name and its value.
 const MAX_CHANGED_FIELDS: usize = 2;
 
 /// Whether a source has had a template, in the versions that may have been deployed then.
@@ -60,10 +60,12 @@ impl EarlierTemplates<'_> {
 
         // Most templates are closest to the chosen source as it is now, and need no render of its history.
         let own_distance = self.distance(self.snapshot.edits, self.chosen, &template).unwrap_or_default();
-        let is_as_close = self.distance(self.snapshot.edits, other, &template).is_some_and(|one| one <= own_distance);
+        if !(1..=MAX_CHANGED_FIELDS).contains(&own_distance) {
+            return false;
+        }
 
-        (1..=MAX_CHANGED_FIELDS).contains(&own_distance)
-            && is_as_close
+        let is_as_close = self.distance(self.snapshot.edits, other, &template).is_some_and(|one| one <= own_distance);
+        is_as_close
             && self.origin(self.chosen, kept, &template) == Origin::Differs
             && self.origin(other, kept, &template) == Origin::Matches
     }

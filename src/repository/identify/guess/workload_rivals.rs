@@ -37,7 +37,6 @@ const MAX_NEW_FILES: usize = 8;
 /// A source, compared with the live workload.
 struct Fit {
     pipeline: Pipeline,
-    name: String,
     rendered: Value,
     mismatch: Mismatch,
 }
@@ -87,11 +86,11 @@ impl Fit {
         let files = files_of(subject, &source.resolved);
         let mismatch =
             lasting_mismatch(subject, snapshot, &files, |then| workload_mismatch(subject, then, &source.pipeline))?;
-        Some(Self { pipeline: source.pipeline.clone(), name: source.pipeline.label(), rendered, mismatch })
+        Some(Self { pipeline: source.pipeline.clone(), rendered, mismatch })
     }
 
     fn with_sizes(&self, sizes: SizeFit) -> Mismatch {
-        Mismatch { past: Past { name: self.name.clone(), sizes, ..Past::default() }, ..self.mismatch.clone() }
+        Mismatch { past: Past { name: self.pipeline.label(), sizes, ..Past::default() }, ..self.mismatch.clone() }
     }
 }
 
@@ -102,7 +101,7 @@ impl Choice<'_> {
 
         let mut ruled_out = others.iter().filter(|other| self.chosen.mismatch.rules_out(&other.mismatch));
         let rival = ruled_out.find(|other| !own.rules_out(&other.mismatch.without_hand_edits(live)))?;
-        Some(Doubt::ChangedByHand { other: rival.name.clone() })
+        Some(Doubt::ChangedByHand { other: rival.pipeline.label() })
     }
 
     /// The choice prefers a source that names the namespace, whatever the facts say.
@@ -114,7 +113,7 @@ impl Choice<'_> {
             let mismatch = other.mismatch.without_hand_edits(live);
             mismatch.corrects(&own) && mismatch.rules_out(&own)
         })?;
-        Some(Doubt::OtherFitsBetter { other: rival.name.clone() })
+        Some(Doubt::OtherFitsBetter { other: rival.pipeline.label() })
     }
 
     fn by_sizes(&self, others: &[Fit]) -> Option<Doubt> {
@@ -127,7 +126,7 @@ impl Choice<'_> {
         })?;
 
         let is_own = self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed);
-        (!is_own).then(|| Doubt::SizesOfOtherSource { other: rival.name.clone() })
+        (!is_own).then(|| Doubt::SizesOfOtherSource { other: rival.pipeline.label() })
     }
 
     /// The checkout counts too, because a branch may have been deployed before its merge.
@@ -168,7 +167,7 @@ impl Choice<'_> {
     fn by_new_files(&self) -> Option<Doubt> {
         let others = self.fits_on_default_branch(DeployHistory::of(self.subject).files_missing_from_checkout());
         let rival = others.into_iter().find(|other| self.fits_better(other))?;
-        Some(Doubt::OnlyOnDefaultBranch { other: rival.name })
+        Some(Doubt::OnlyOnDefaultBranch { other: rival.pipeline.label() })
     }
 
     /// Renders the files that are closest to the chosen source, and of its kind. A patch is no source by itself.
@@ -176,19 +175,20 @@ impl Choice<'_> {
         let branch = DeployHistory::of(self.subject).branch();
         let tip = Snapshot { edits: &branch.contents, ..self.snapshot };
 
-        let is_overlay = is_kustomization(&self.chosen.name);
+        let chosen = self.chosen.pipeline.label();
+        let is_overlay = is_kustomization(&chosen);
         files.retain(|file| is_kustomization(file) == is_overlay);
         files.retain(|file| is_overlay || branch.contents[file].contains(&self.subject.workload.name));
-        files.sort_by_cached_key(|file| Reverse(shared_names(file, &self.chosen.name)));
+        files.sort_by_cached_key(|file| Reverse(shared_names(file, &chosen)));
 
-        files.into_iter().take(MAX_NEW_FILES).filter_map(|file| self.fit_of_file(tip, file)).collect()
+        files.into_iter().take(MAX_NEW_FILES).filter_map(|file| self.fit_of_file(tip, &file)).collect()
     }
 
-    fn fit_of_file(&self, snapshot: Snapshot<'_>, file: String) -> Option<Fit> {
-        let pipeline = Pipeline::of(Build::of_file(&file));
+    fn fit_of_file(&self, snapshot: Snapshot<'_>, file: &str) -> Option<Fit> {
+        let pipeline = Pipeline::of(Build::of_file(file));
         let rendered = rendered_by(self.subject, snapshot, &pipeline)?;
         let mismatch = Mismatch::of_workload(&rendered, &self.subject.live.workload);
-        Some(Fit { pipeline, name: file, rendered, mismatch })
+        Some(Fit { pipeline, rendered, mismatch })
     }
 
     /// An equal fit does not count, because it is usually the chosen source under a new name.
