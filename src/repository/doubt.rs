@@ -65,7 +65,7 @@ pub(crate) enum Doubt {
     FoundOnlyByName {
         file: String,
     },
-    /// The source never had the installed replicas and resources, and `other` has them.
+    /// The source never had the installed replicas and resources, and `other` has or had them.
     SizesOfOtherSource {
         other: String,
     },
@@ -256,7 +256,10 @@ impl fmt::Display for Doubt {
             }
             Self::FoundOnlyByName { file } => write!(f, "the installed release has none of the values of {file}"),
             Self::SizesOfOtherSource { other } => {
-                write!(f, "only {other} has the installed replicas and resources, so it may be this cluster's source")
+                write!(
+                    f,
+                    "only {other} has matched the deployed replicas or resources, so it may be this cluster's source"
+                )
             }
             Self::RevisionOfOtherSource { other, revision } => {
                 write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")

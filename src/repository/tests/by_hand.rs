@@ -18,7 +18,7 @@ pub(super) fn applied(mut tree: WorkTree, manifest: &str) -> WorkTree {
     tree
 }
 
-fn deployer(operation: &str) -> Value {
+pub(super) fn deployer(operation: &str) -> Value {
     json!({"manager": "kubectl", "operation": operation, "fieldsV1": {"f:spec": {"f:selector": {}}}})
 }
 
@@ -33,7 +33,7 @@ fn update_of_variable(manager: &str, name: &str) -> Value {
     update(manager, "log", &json!({"f:env": {format!("k:{}", json!({"name": name})): {"f:value": {}}}}))
 }
 
-fn resize(manager: &str) -> Value {
+pub(super) fn resize(manager: &str) -> Value {
     update(manager, "app", &json!({"f:resources": {"f:requests": {"f:cpu": {}}}}))
 }
 
@@ -116,7 +116,7 @@ fn only_restored_resources_outweigh_the_last_deploy(#[case] manager: &str, #[cas
 }
 
 /// Only `eu/web.yaml` has the live resources.
-fn with_sizes_of_eu() -> WorkTree {
+pub(super) fn with_sizes_of_eu() -> WorkTree {
     let mut tree = environments();
     commit(&mut tree, LONG_BEFORE, "eu/web.yaml", &larger(&with_level("debug")));
     tree.live.workload["spec"] = json_documents(&larger(&with_level("info")))[0]["spec"].clone();

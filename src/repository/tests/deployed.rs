@@ -7,7 +7,7 @@ use super::*;
 pub(super) const INSTALLED: &str = "site: www\nreplicas: 2\nresources:\n  requests:\n    cpu: 100m\n";
 pub(super) const LONG_BEFORE: &str = "2026-01-01T12:00:00Z";
 pub(super) const BEFORE: &str = "2026-03-01T11:00:00Z";
-const DEPLOYED_AT: &str = "2026-03-01T12:00:00Z";
+pub(super) const DEPLOYED_AT: &str = "2026-03-01T12:00:00Z";
 pub(super) const AFTER: &str = "2026-03-01T13:00:00Z";
 
 /// A release that was installed from `eu.yaml`.

@@ -17,7 +17,7 @@ fn environments() -> WorkTree {
 }
 
 /// Gives the workload its next revision, with the label that its controller adds.
-fn deployed(mut tree: WorkTree, date: &str, manifest: &str) -> WorkTree {
+pub(super) fn deployed(mut tree: WorkTree, date: &str, manifest: &str) -> WorkTree {
     let revision = tree.live.templates.len() as u64 + 1;
     let mut template = json::template(&json_documents(manifest)[0]).clone();
     template["metadata"]["labels"]["pod-template-hash"] = json!(format!("hash{revision}"));

@@ -187,7 +187,7 @@ fn a_request_that_waits_for_its_deploy_does_not_speak_for_the_base() {
     assert_eq!(tree.identify().unwrap().doubts.text(), None);
 }
 
-fn with_overlay(namespace: &str, request: &str) -> WorkTree {
+pub(super) fn with_overlay(namespace: &str, request: &str) -> WorkTree {
     let overlay = format!("resources: [../base]\npatches: [{{path: size.yaml}}]\n{namespace}\n");
     let patch = WEB.replace("100m", request);
     WorkTree::new(&BASE).with(&[("large/kustomization.yaml", &overlay), ("large/size.yaml", &patch)])

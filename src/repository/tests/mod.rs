@@ -11,6 +11,7 @@ mod controllers;
 mod custom_resources;
 mod declarations;
 mod deployed;
+mod deployed_sizes;
 mod downloads;
 mod earlier_templates;
 mod followed;

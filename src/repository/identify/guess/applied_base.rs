@@ -1,11 +1,10 @@
 //! Whether the cluster may run a base in place of the overlay that kapr has chosen.
 
-use serde_json::Value;
-
+use super::deployed_sizes::DeployedSizes;
 use super::facts::Mismatch;
-use super::workload_rivals::{deployed_manifest, has_resources, has_sizes};
 use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::subject::Subject;
+use crate::repository::files::Snapshot;
 use crate::repository::identify::Source;
 use crate::repository::json;
 
@@ -15,17 +14,17 @@ pub(super) enum BaseFit {
     RuledOut,
     /// Nothing speaks for either. The overlay is then a guess, but there is no doubt about it.
     Possible,
-    /// Only the base has the deployed resources, or it is an environment itself, as where staging builds on production.
+    /// Only the base has had the deployed resources, or it is an environment itself, as where staging builds on production.
     Rival,
 }
 
 impl BaseFit {
-    pub(super) fn of(subject: Subject<'_>, base: &Source, overlay: &Source) -> Self {
-        if is_sibling_stage(&base.pipeline.label(), &overlay.pipeline.label()) {
+    pub(super) fn of(subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Source, overlay: &Source) -> Self {
+        if is_sibling_stage(&source.pipeline.label(), &overlay.pipeline.label()) {
             return Self::Rival;
         }
 
-        let Some((base, overlay)) = base.rendered.as_ref().zip(overlay.rendered.as_ref()) else {
+        let Some((base, overlay)) = source.rendered.as_ref().zip(overlay.rendered.as_ref()) else {
             return Self::RuledOut;
         };
         let live = &subject.live.workload;
@@ -33,24 +32,19 @@ impl BaseFit {
             return Self::RuledOut;
         }
 
-        Self::by_sizes(base, overlay, &deployed_manifest(live).unwrap_or_else(|| live.clone()))
-    }
-
-    /// Replicas never speak for the base, because many deploys set or remove them.
-    fn by_sizes(base: &Value, overlay: &Value, deployed: &Value) -> Self {
+        let Some(deployed) = DeployedSizes::of(subject.live) else { return Self::Possible };
         let has_own_namespace = json::namespace(base) != json::namespace(overlay);
-        let sizes_show_overlay = has_sizes(overlay, deployed) && (has_own_namespace || !has_sizes(base, deployed));
-        let replicas_favor_overlay = sets_replicas_of(overlay, deployed) && !sets_replicas_of(base, deployed);
+        let sizes_show_overlay = deployed.are_in(overlay) && (has_own_namespace || !deployed.are_in(base));
+        // Replicas never speak for the base, because many deploys set or remove them.
+        let replicas_favor_overlay = deployed.replicas_are_in(overlay) && !deployed.replicas_are_in(base);
 
-        match (has_resources(base, deployed), has_resources(overlay, deployed)) {
+        match (deployed.resources_are_in(base), deployed.resources_are_in(overlay)) {
             (false, true) => Self::RuledOut,
             (true, true) if sizes_show_overlay => Self::RuledOut,
-            (true, false) if !replicas_favor_overlay => Self::Rival,
+            (_, false) if replicas_favor_overlay => Self::Possible,
+            (true, false) => Self::Rival,
+            (false, false) if deployed.were_in(subject, snapshot, &source.pipeline) => Self::Rival,
             _ => Self::Possible,
         }
     }
-}
-
-fn sets_replicas_of(rendered: &Value, deployed: &Value) -> bool {
-    rendered["spec"]["replicas"].as_u64() == Some(json::replicas(deployed))
 }

@@ -270,7 +270,7 @@ pub(super) fn weigh_bases(subject: Subject<'_>, snapshot: Snapshot<'_>, mut over
 
     let mut rivals = Vec::new();
     for base in bases {
-        match BaseFit::of(subject, &base, &overlay) {
+        match BaseFit::of(subject, snapshot, &base, &overlay) {
             BaseFit::RuledOut => {}
             BaseFit::Possible => overlay = overlay.best_of_several(),
             BaseFit::Rival => rivals.push(base),

@@ -8,6 +8,7 @@ pub(super) mod candidates;
 mod confirm;
 pub(super) mod declaration_check;
 pub(super) mod deployed;
+mod deployed_sizes;
 mod earlier_templates;
 pub(super) mod facts;
 pub(super) mod helmfile;

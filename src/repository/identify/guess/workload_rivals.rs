@@ -5,7 +5,7 @@
 //! |---|---|
 //! | differs from the workload only in what was changed by hand | `kubectl set env` or `kubectl rollout undo` |
 //! | fits better, but names no namespace | `kubectl apply -n` |
-//! | has the deployed replicas and resources, which the chosen one has not had | a deploy of uncommitted files |
+//! | has had the deployed replicas and resources, which the chosen one has not had | a deploy of uncommitted files |
 //! | has had the oldest pod templates of the workload, which the chosen one has not | a deploy of files that git lacks |
 //! | fits better, but only the default branch has it | the checkout is older than the environment |
 //!
@@ -17,8 +17,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::deployed::{files_of, lasting_mismatch, rendered_by, workload_mismatch};
+use super::deployed_sizes::{DeployedSizes, has_resources};
 use super::earlier_templates::EarlierTemplates;
-use super::facts::{Mismatch, is_resource, is_size};
+use super::facts::{Mismatch, is_resource};
 use super::past::{Past, SizeFit};
 use super::rival::Rivalry;
 use crate::repository::discovery::history::DeployHistory;
@@ -26,9 +27,8 @@ use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
 use crate::repository::files::{Edits, Snapshot, is_kustomization};
-use crate::repository::hand_edits::{LastDeploy, Managers};
+use crate::repository::hand_edits::Managers;
 use crate::repository::identify::Source;
-use crate::repository::json;
 use crate::repository::render::build::Build;
 
 /// The most files of the default branch that are rendered.
@@ -46,8 +46,7 @@ struct Choice<'a> {
     snapshot: Snapshot<'a>,
     source: &'a Source,
     chosen: Fit,
-    /// The workload with the sizes of its last deploy. `None` if it has been resized, and does not tell what it had.
-    deployed: Option<Value>,
+    deployed: Option<DeployedSizes>,
     /// The live resources were set by hand, so they identify no source.
     has_edited_resources: bool,
 }
@@ -66,7 +65,8 @@ pub(super) fn doubt_about_rivals(
 
     let live = &subject.live.workload;
     let has_edited_resources = Managers::of(live).without_undo().edited_paths().any(|path| is_resource(&path));
-    let choice = Choice { subject, snapshot, source, chosen, deployed: deployed_manifest(live), has_edited_resources };
+    let deployed = DeployedSizes::of(subject.live);
+    let choice = Choice { subject, snapshot, source, chosen, deployed, has_edited_resources };
 
     let others = candidates.iter().filter(|other| other.pipeline != source.pipeline);
     let mut others = others.filter_map(|other| Fit::of(subject, snapshot, other)).collect::<Vec<_>>();
@@ -117,39 +117,38 @@ impl Choice<'_> {
     }
 
     fn by_sizes(&self, others: &[Fit]) -> Option<Doubt> {
-        let deployed = self.deployed.as_ref().filter(|deployed| !has_sizes(&self.chosen.rendered, deployed))?;
+        let deployed = self.deployed.as_ref().filter(|deployed| !deployed.are_in(&self.chosen.rendered))?;
         let own = self.chosen.with_sizes(SizeFit::Never);
 
-        let rival = others.iter().filter(|other| has_sizes(&other.rendered, deployed)).find(|other| {
+        let rival = others.iter().find(|other| {
             let sizes = SizeFit::Installed { contradicted: other.mismatch.contradicted().cloned().collect() };
-            Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some()
+            Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some() && self.has_rival_had_sizes(other, deployed)
         })?;
 
         let is_own = self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed);
         (!is_own).then(|| Doubt::SizesOfOtherSource { other: rival.pipeline.label() })
     }
 
+    fn has_rival_had_sizes(&self, other: &Fit, deployed: &DeployedSizes) -> bool {
+        deployed.are_in(&other.rendered) || deployed.were_in(self.subject, self.snapshot, &other.pipeline)
+    }
+
     /// The checkout counts too, because a branch may have been deployed before its merge.
-    fn has_chosen_had_sizes(&self, deployed: &Value) -> bool {
+    fn has_chosen_had_sizes(&self, deployed: &DeployedSizes) -> bool {
         let files = files_of(self.subject, &self.source.resolved);
         let mut versions = DeployHistory::of(self.subject).recent_versions(&files);
         versions.insert(Edits::new());
 
-        versions.iter().any(|edits| {
-            let rendered = rendered_by(self.subject, Snapshot { edits, ..self.snapshot }, &self.source.pipeline);
-            rendered.is_some_and(|rendered| has_sizes(&rendered, deployed))
-        })
+        deployed.are_in_any(self.subject, self.snapshot, &self.source.pipeline, &versions)
     }
 
     /// The checkout or the default branch may have moved the chosen source.
-    fn has_sizes_under_other_name(&self, deployed: &Value) -> bool {
+    fn has_sizes_under_other_name(&self, deployed: &DeployedSizes) -> bool {
         let branch = DeployHistory::of(self.subject).branch();
         let missing = branch.contents.keys().filter(|file| !self.snapshot.files.has(file));
 
         let others = self.fits_on_default_branch(missing.cloned().collect());
-        others
-            .iter()
-            .any(|other| has_sizes(&other.rendered, deployed) && !self.chosen.mismatch.rules_out(&other.mismatch))
+        others.iter().any(|other| deployed.are_in(&other.rendered) && !self.chosen.mismatch.rules_out(&other.mismatch))
     }
 
     fn by_earlier_templates(&self, others: &[Fit]) -> Option<Doubt> {
@@ -204,36 +203,13 @@ impl Choice<'_> {
         let by_deployed_sizes = self
             .deployed
             .as_ref()
-            .is_some_and(|deployed| has_sizes(&one.rendered, deployed) && !has_sizes(&other.rendered, deployed));
+            .is_some_and(|deployed| deployed.are_in(&one.rendered) && !deployed.are_in(&other.rendered));
 
         (by_resources && !self.has_edited_resources) || by_deployed_sizes
-    }
-}
-
-pub(super) fn deployed_manifest(live: &Value) -> Option<Value> {
-    match LastDeploy::of(live) {
-        LastDeploy::Manifest(manifest) => Some(manifest),
-        LastDeploy::Managers(managers) => {
-            let is_resized = managers.edited_paths().any(|path| is_size(&path));
-            (!is_resized).then(|| live.clone())
-        }
     }
 }
 
 fn shared_names(path: &str, other: &str) -> usize {
     let names = other.split('/').collect::<BTreeSet<_>>();
     path.split('/').filter(|name| names.contains(name)).count()
-}
-
-/// A manifest without replicas leaves them to an autoscaler.
-pub(super) fn has_sizes(rendered: &Value, workload: &Value) -> bool {
-    let replicas = rendered["spec"]["replicas"].as_u64();
-    has_resources(rendered, workload) && replicas.is_none_or(|replicas| replicas == json::replicas(workload))
-}
-
-pub(super) fn has_resources(rendered: &Value, workload: &Value) -> bool {
-    json::containers(rendered).all(|(_, container)| {
-        let resources = json::container_resources(workload, json::string(&container["name"]));
-        resources.is_none_or(|resources| resources == json::resources(&container["resources"]))
-    })
 }

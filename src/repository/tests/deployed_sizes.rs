@@ -1,0 +1,87 @@
+//! The sizes of the last deploy point to its source, even if the workload or the files have other sizes by now.
+
+use rstest::rstest;
+
+use super::by_hand::{deployer, resize, with_sizes_of_eu};
+use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, with_level};
+use super::earlier_templates::deployed;
+use super::followed::{Outcome, doubted, outcome, verified};
+use super::guessed_sources::with_overlay;
+use super::*;
+
+fn scale() -> Value {
+    json!({"manager": "kubectl", "operation": "Update", "subresource": "scale", "fieldsV1": {"f:spec": {"f:replicas": {}}}})
+}
+
+fn with_request(request: &str) -> String {
+    with_level("info").replace("100m", request)
+}
+
+/// `eu/web.yaml` has 900m and another setting than the workload. `us/web.yaml` has 100m.
+fn after_server_side_apply(update: Value, live_request: &str) -> WorkTree {
+    let mut tree = with_sizes_of_eu();
+    tree.live.workload["spec"] = json_documents(&with_request(live_request))[0]["spec"].clone();
+    tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply"), update]);
+    tree
+}
+
+#[rstest]
+#[case::of_the_other_file("900m", doubted("us"))]
+#[case::of_the_chosen_file("100m", verified("us"))]
+#[case::of_neither("300m", verified("us"))]
+fn a_scaled_workload_keeps_the_deployed_resources(#[case] request: &str, #[case] want: Outcome) {
+    let mut tree = after_server_side_apply(scale(), request);
+    tree.live.workload["spec"]["replicas"] = json!(7);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// The last revision has the live request, which was set by hand.
+#[rstest]
+#[case::of_the_other_file(&[(DEPLOYED_AT, "900m"), (AFTER, "300m")], doubted("us"))]
+#[case::resized_to_the_chosen_file(&[(DEPLOYED_AT, "900m"), (AFTER, "100m")], doubted("us"))]
+#[case::resized_twice(&[(DEPLOYED_AT, "900m"), (AFTER, "200m"), (AFTER, "300m")], doubted("us"))]
+#[case::resized_to_the_other_file(&[(DEPLOYED_AT, "100m"), (AFTER, "900m")], verified("us"))]
+#[case::resized_by_way_of_the_other_file(&[(DEPLOYED_AT, "100m"), (AFTER, "900m"), (AFTER, "300m")], verified("us"))]
+#[case::replaced_by_the_last_deploy(&[(BEFORE, "900m"), (DEPLOYED_AT, "100m"), (AFTER, "300m")], verified("us"))]
+#[case::rewritten_by_adopt(&[(BEFORE, "900m"), (DEPLOYED_AT, "300m")], verified("us"))]
+#[case::rewritten_to_the_other_file(&[(DEPLOYED_AT, "900m")], verified("us"))]
+#[case::pruned(&[(AFTER, "900m"), (AFTER, "300m")], verified("us"))]
+fn a_revision_keeps_the_deployed_resources(#[case] revisions: &[(&str, &str)], #[case] want: Outcome) {
+    let (_, live_request) = revisions[revisions.len() - 1];
+    let mut tree = after_server_side_apply(resize("kubectl-set"), live_request);
+    for (date, request) in revisions {
+        tree = deployed(tree, date, &with_request(request));
+    }
+
+    assert_eq!(outcome(&tree), want);
+}
+
+#[rstest]
+#[case::after_the_deploy(AFTER, doubted("us"))]
+#[case::before_the_deploy(BEFORE, verified("us"))]
+fn another_file_may_have_lost_the_deployed_sizes(#[case] date: &str, #[case] want: Outcome) {
+    let mut tree = with_sizes_of_eu();
+    commit(&mut tree, date, "eu/web.yaml", &with_level("debug").replace("100m", "700m"));
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// The base had 100m at the deploy, and the overlay 50m. Both have changed since.
+#[rstest]
+#[case::the_base("100m", false)]
+#[case::the_overlay("50m", true)]
+#[case::neither("70m", true)]
+#[ignore = "needs kubectl"]
+fn a_base_may_have_lost_the_deployed_resources(#[case] request: &str, #[case] is_verified: bool) {
+    let mut tree = with_overlay("namespace: shop", "50m");
+    tree.live.workload = json_documents(&WEB.replace("100m", request)).remove(0);
+    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": DEPLOYED_AT});
+
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
+    commit(&mut tree, AFTER, "base/web.yaml", &WEB.replace("100m", "120m"));
+    commit(&mut tree, AFTER, "large/size.yaml", &WEB.replace("100m", "60m"));
+
+    assert_eq!(tree.identify().unwrap().doubts.is_empty(), is_verified);
+}
