@@ -36,7 +36,7 @@ use super::error::PlacementError;
 use super::files::{Edits, Snapshot};
 use super::render::build::Build;
 use super::saved::named_source;
-use super::{NamedBy, Naming};
+use super::{CONFIG_FILE, NamedBy, Naming};
 use crate::core::model::resources::ContainerResources;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::error::Absence;
@@ -102,7 +102,8 @@ fn choose_in(
     let then = Snapshot { edits: revision, ..snapshot };
     let mut chosen = choose(sought, then, naming)?;
     chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf)
-        .or_else(|| better_source_note(sought, then, &chosen));
+        .or_else(|| better_source_note(sought, then, &chosen))
+        .or_else(|| unused_entry_note(sought.subject, naming, &chosen));
     if revision == snapshot.edits {
         return Ok(chosen);
     }
@@ -138,6 +139,15 @@ fn choose(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result
             Ok(select(sought, snapshot, naming)?.doubted((!is_environment_known).then_some(Doubt::EntryWithoutCluster)))
         }
     }
+}
+
+/// For a guess that has taken the place of a saved file, which may be mistyped or out of date.
+fn unused_entry_note(subject: Subject<'_>, naming: &Naming, chosen: &Source) -> Option<String> {
+    let is_unused = naming.named_by == Some(NamedBy::Entry) && chosen.naming.named_by != naming.named_by;
+    let path = naming.named_file().filter(|_| is_unused && !reads_named_file_in(subject, naming, chosen))?;
+
+    let (workload, source) = (subject.workload, chosen.pipeline.label());
+    Some(format!("the entry for {path} in {CONFIG_FILE} does not lead to {workload}, so kapr has chosen {source}"))
 }
 
 fn reads_named_file_in(subject: Subject<'_>, naming: &Naming, source: &Source) -> bool {

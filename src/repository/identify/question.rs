@@ -60,6 +60,8 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
     }
 
     if matches!(error, PlacementError::Unverified { .. } | PlacementError::Unremovable { .. }) {
+        let has_unusable_entry = naming.has_saved_file() && select(sought, snapshot, naming).is_err();
+        let naming = if has_unusable_entry { &naming.without_source() } else { naming };
         return confirming_question(sought, snapshot, naming);
     }
 

@@ -1,5 +1,9 @@
 //! What `--file` has chosen is saved for the cluster, unless kapr finds it by itself.
 
+use rstest::rstest;
+
+use super::by_hand::with_sizes_of_eu;
+use super::deployed::{LONG_BEFORE, manifests};
 use super::*;
 
 fn twins() -> WorkTree {
@@ -76,4 +80,24 @@ fn a_saved_path_must_stay_in_the_repository() {
     let mut tree = twins();
     tree.put(CONFIG_FILE, "overlays: [{namespace: shop, workload: deployment/web, path: ../eu}]\n");
     assert!(matches!(tree.place(), Err(PlacementError::Uneditable(_))));
+}
+
+#[rstest]
+#[case::mistyped("ue", &["the entry for ue in .kapr.yaml does not lead to deployment/web, so kapr has chosen us/web.yaml"])]
+#[case::correct("us", &[])]
+fn an_entry_that_kapr_cannot_follow_is_named(#[case] path: &str, #[case] notes: &[&str]) {
+    let mut tree = manifests(LONG_BEFORE);
+    tree.put(CONFIG_FILE, &format!("overlays: [{{namespace: shop, workload: deployment/web, path: {path}}}]\n"));
+
+    assert_eq!(tree.place().unwrap().notes(), notes);
+}
+
+#[test]
+fn a_doubted_guess_in_place_of_an_entry_leads_to_the_question() {
+    let mut tree = with_sizes_of_eu();
+    tree.options.strict = true;
+    tree.put(CONFIG_FILE, "overlays: [{namespace: shop, workload: deployment/web, path: ue}]\n");
+
+    assert_eq!(tree.advice().question, Some(Question::File { owner: None, choices: Vec::new() }));
+    assert_eq!(tree.advice().unmatched_entries, ["the entry for ue in .kapr.yaml does not lead to deployment/web"]);
 }
