@@ -65,7 +65,7 @@ pub(crate) enum Doubt {
     FoundOnlyByName {
         file: String,
     },
-    /// The source never had the installed replicas and resources, and `other` has or had them.
+    /// The source never had the deployed sizes, and `other` has or had them.
     SizesOfOtherSource {
         other: String,
     },

@@ -72,9 +72,13 @@ async fn list_revisions(client: &Client, workload: &Value) -> Option<Vec<Revisio
 impl Revision {
     fn into_template(self) -> Option<KeptTemplate> {
         let spec = self.spec.or(self.data.and_then(|data| data.spec))?;
+        let owned = self.metadata.managed_fields.iter().flatten().filter_map(|entry| entry.fields_v1.as_ref());
+        let template_writers = owned.filter(|fields| !fields.0["f:spec"]["f:template"].is_null()).count();
+
         Some(KeptTemplate {
             revision: self.number.unwrap_or_else(|| replica_set_revision(&self.metadata)),
             created_at: from_api(self.metadata.creation_timestamp?.0),
+            is_rewritten: template_writers > 1,
             json: spec.template?.get().to_owned(),
         })
     }

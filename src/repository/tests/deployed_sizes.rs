@@ -2,12 +2,13 @@
 
 use rstest::rstest;
 
-use super::by_hand::{deployer, resize, with_sizes_of_eu};
-use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, with_level};
+use super::by_hand::{applied, deployer, resize, with_sizes_of_eu};
+use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, manifests, with_level};
 use super::earlier_templates::deployed;
 use super::followed::{Outcome, doubted, outcome, verified};
 use super::guessed_sources::with_overlay;
 use super::*;
+use crate::core::model::workload::template_revision::KeptTemplate;
 
 fn scale() -> Value {
     json!({"manager": "kubectl", "operation": "Update", "subresource": "scale", "fieldsV1": {"f:spec": {"f:replicas": {}}}})
@@ -44,8 +45,7 @@ fn a_scaled_workload_keeps_the_deployed_resources(#[case] request: &str, #[case]
 #[case::resized_to_the_other_file(&[(DEPLOYED_AT, "100m"), (AFTER, "900m")], verified("us"))]
 #[case::resized_by_way_of_the_other_file(&[(DEPLOYED_AT, "100m"), (AFTER, "900m"), (AFTER, "300m")], verified("us"))]
 #[case::replaced_by_the_last_deploy(&[(BEFORE, "900m"), (DEPLOYED_AT, "100m"), (AFTER, "300m")], verified("us"))]
-#[case::rewritten_by_adopt(&[(BEFORE, "900m"), (DEPLOYED_AT, "300m")], verified("us"))]
-#[case::rewritten_to_the_other_file(&[(DEPLOYED_AT, "900m")], verified("us"))]
+#[case::set_by_hand_before_the_deploy(&[(LONG_BEFORE, "100m"), (BEFORE, "900m"), (AFTER, "300m")], verified("us"))]
 #[case::pruned(&[(AFTER, "900m"), (AFTER, "300m")], verified("us"))]
 fn a_revision_keeps_the_deployed_resources(#[case] revisions: &[(&str, &str)], #[case] want: Outcome) {
     let (_, live_request) = revisions[revisions.len() - 1];
@@ -55,6 +55,60 @@ fn a_revision_keeps_the_deployed_resources(#[case] revisions: &[(&str, &str)], #
     }
 
     assert_eq!(outcome(&tree), want);
+}
+
+/// The workload had 900m at the deploy, as only `eu/web.yaml` has.
+fn after_a_resize_to(request: &str) -> WorkTree {
+    deployed(after_server_side_apply(resize("kubectl-set"), request), DEPLOYED_AT, &with_request("900m"))
+}
+
+#[test]
+fn a_resize_that_was_undone_hides_nothing() {
+    assert_eq!(outcome(&deployed(after_a_resize_to("900m"), AFTER, &with_request("300m"))), doubted("us"));
+}
+
+#[test]
+fn a_revision_that_adopt_has_rewritten_proves_nothing() {
+    let mut tree = after_a_resize_to("300m");
+    tree.live.templates = [KeptTemplate { is_rewritten: true, ..tree.live.templates[0].clone() }].into();
+
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+#[test]
+fn a_paused_workload_may_have_no_revision_of_its_deploy() {
+    let mut tree = after_a_resize_to("300m");
+    tree.live.workload["spec"]["paused"] = json!(true);
+
+    assert_eq!(outcome(&tree), verified("us"));
+}
+
+/// `eu/web.yaml` was applied with 100m, which `us/web.yaml` has too. A change by hand has set the level of `us/web.yaml`.
+#[rstest]
+#[case::after_the_deploy(AFTER, doubted("us"))]
+#[case::before_the_deploy(BEFORE, verified("us"))]
+fn a_later_commit_does_not_rule_out_the_deployed_file(#[case] date: &str, #[case] want: Outcome) {
+    let mut tree = applied(manifests(LONG_BEFORE), &with_level("debug"));
+    commit(&mut tree, date, "eu/web.yaml", &with_level("debug").replace("100m", "600m"));
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// The overlay sets two replicas and inherits the request. The deploy has set five replicas.
+#[test]
+#[ignore = "needs kubectl"]
+fn replicas_do_not_speak_for_a_base_that_has_changed() {
+    let overlay = "resources: [../base]\nnamespace: shop\nreplicas: [{name: web, count: 2}]\n";
+    let mut tree = WorkTree::new(&BASE).with(&[("large/kustomization.yaml", overlay)]);
+    tree.live.workload = json_documents(WEB).remove(0);
+    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": DEPLOYED_AT});
+    tree.live.workload["spec"]["replicas"] = json!(5);
+
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
+    commit(&mut tree, AFTER, "base/web.yaml", &WEB.replace("100m", "150m"));
+
+    assert_eq!(tree.identify().unwrap().doubts.text(), None);
 }
 
 #[rstest]

@@ -22,7 +22,8 @@ pub(super) fn deployed(mut tree: WorkTree, date: &str, manifest: &str) -> WorkTr
     let mut template = json::template(&json_documents(manifest)[0]).clone();
     template["metadata"]["labels"]["pod-template-hash"] = json!(format!("hash{revision}"));
 
-    let kept = KeptTemplate { revision, created_at: date.parse().unwrap(), json: template.to_string() };
+    let kept =
+        KeptTemplate { revision, created_at: date.parse().unwrap(), is_rewritten: false, json: template.to_string() };
     tree.live.templates = tree.live.templates.iter().cloned().chain([kept]).collect();
     tree
 }

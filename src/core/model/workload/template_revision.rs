@@ -25,6 +25,8 @@ pub struct KeptTemplate {
     pub revision: u64,
     /// When the workload first had this template.
     pub created_at: Timestamp,
+    /// Something other than the controller has changed the template, as `adopt` does.
+    pub is_rewritten: bool,
     /// As text, because decoded templates would take ten times the memory, and few are ever compared.
     pub json: String,
 }

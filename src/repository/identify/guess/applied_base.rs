@@ -19,12 +19,12 @@ pub(super) enum BaseFit {
 }
 
 impl BaseFit {
-    pub(super) fn of(subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Source, overlay: &Source) -> Self {
-        if is_sibling_stage(&source.pipeline.label(), &overlay.pipeline.label()) {
+    pub(super) fn of(subject: Subject<'_>, snapshot: Snapshot<'_>, base_source: &Source, overlay: &Source) -> Self {
+        if is_sibling_stage(&base_source.pipeline.label(), &overlay.pipeline.label()) {
             return Self::Rival;
         }
 
-        let Some((base, overlay)) = source.rendered.as_ref().zip(overlay.rendered.as_ref()) else {
+        let Some((base, overlay)) = base_source.rendered.as_ref().zip(overlay.rendered.as_ref()) else {
             return Self::RuledOut;
         };
         let live = &subject.live.workload;
@@ -38,12 +38,15 @@ impl BaseFit {
         // Replicas never speak for the base, because many deploys set or remove them.
         let replicas_favor_overlay = deployed.replicas_are_in(overlay) && !deployed.replicas_are_in(base);
 
-        match (deployed.resources_are_in(base), deployed.resources_are_in(overlay)) {
+        let base_has_resources = deployed.resources_are_in(base);
+        let overlay_has_resources = deployed.resources_are_in(overlay);
+
+        match (base_has_resources, overlay_has_resources) {
             (false, true) => Self::RuledOut,
             (true, true) if sizes_show_overlay => Self::RuledOut,
             (_, false) if replicas_favor_overlay => Self::Possible,
             (true, false) => Self::Rival,
-            (false, false) if deployed.were_in(subject, snapshot, &source.pipeline) => Self::Rival,
+            (false, false) if deployed.were_in(subject, snapshot, &base_source.pipeline) => Self::Rival,
             _ => Self::Possible,
         }
     }

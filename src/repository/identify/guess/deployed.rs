@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::facts::{Mismatch, is_volatile};
+use crate::manifest::path::Segment;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use crate::repository::discovery::subject::Subject;
@@ -26,7 +27,7 @@ pub(crate) fn lasting_mismatch(
 
     for edits in &DeployHistory::of(subject).since_deploy(files) {
         let revision = Snapshot { edits, ..snapshot };
-        if has_other_facts(snapshot, revision, files)
+        if differs_in(snapshot, revision, files, |path| !is_volatile(path))
             && let Some(other) = mismatch_in(revision)
         {
             mismatch.keep_fields_of(&other);
@@ -35,12 +36,17 @@ pub(crate) fn lasting_mismatch(
     Some(mismatch)
 }
 
-/// Most commits only release an image, and need no render.
-fn has_other_facts(snapshot: Snapshot<'_>, revision: Snapshot<'_>, files: &[String]) -> bool {
+/// Whether the revision has changed a field that `matters`. Most commits only release an image, and need no render.
+pub(super) fn differs_in(
+    snapshot: Snapshot<'_>,
+    revision: Snapshot<'_>,
+    files: &[String],
+    matters: impl Fn(&[Segment]) -> bool,
+) -> bool {
     let mut edited = files.iter().filter(|file| [revision, snapshot].iter().any(|one| one.edits.contains_key(*file)));
     edited.any(|file| {
         let [one, other] = [revision, snapshot].map(|snapshot| Value::from(snapshot.documents(file)));
-        json::differences(&one, &other).iter().any(|path| !is_volatile(path))
+        json::differences(&one, &other).iter().any(|path| matters(path))
     })
 }
 

@@ -1,10 +1,12 @@
 //! The replicas and resources that a workload had at its last deploy. It may have been scaled or resized since.
 
 use jiff::SignedDuration;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::deployed::{files_of, rendered_by};
-use super::facts::{is_resource, is_size};
+use super::deployed::{differs_in, files_of, rendered_by};
+use super::earlier_templates::as_workload;
+use super::facts::{is_resource, is_size, is_volatile};
+use crate::manifest::path::Segment;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
@@ -19,12 +21,12 @@ const REVISION_DELAY: SignedDuration = SignedDuration::from_secs(5);
 pub(super) struct DeployedSizes {
     /// A workload with the deployed resources.
     workload: Value,
-    /// `None` if the workload has been scaled, and does not tell what it had.
+    /// `None` if a scale has overwritten the only record of them.
     replicas: Option<u64>,
 }
 
 impl DeployedSizes {
-    /// `None` if the workload has been resized, and does not tell what it had.
+    /// `None` if a resize has overwritten the deployed resources, and the revisions do not show them.
     pub(super) fn of(live: &LiveSource) -> Option<Self> {
         let managers = match LastDeploy::of(&live.workload) {
             LastDeploy::Manifest(workload) => {
@@ -37,11 +39,15 @@ impl DeployedSizes {
         let is_resized = edited_sizes.iter().any(|path| is_resource(path));
         let is_scaled = edited_sizes.iter().any(|path| !is_resource(path));
 
-        let workload = if is_resized { revision_before_resize(live)? } else { live.workload.clone() };
+        let workload = if is_resized { from_revisions(live)? } else { live.workload.clone() };
         Some(Self { workload, replicas: (!is_scaled).then(|| json::replicas(&live.workload)) })
     }
 
-    /// A manifest without replicas leaves them to an autoscaler.
+    pub(super) fn without_replicas(&self) -> Self {
+        Self { workload: self.workload.clone(), replicas: None }
+    }
+
+    /// Whether a rendered workload has these sizes. One without replicas leaves them to an autoscaler.
     pub(super) fn are_in(&self, rendered: &Value) -> bool {
         let replicas = rendered["spec"]["replicas"].as_u64().zip(self.replicas);
         self.resources_are_in(rendered) && replicas.is_none_or(|(rendered, deployed)| rendered == deployed)
@@ -55,11 +61,13 @@ impl DeployedSizes {
         self.replicas.is_some() && rendered["spec"]["replicas"].as_u64() == self.replicas
     }
 
-    /// Whether the source had these sizes at the deploy, or later. It may download history, so ask [`Self::are_in`] first.
+    /// Whether an earlier version of the source, since the deploy, had these sizes. Ask [`Self::are_in`] about today's.
     pub(super) fn were_in(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Pipeline) -> bool {
         let Ok(resolved) = source.resolve(subject.catalog, snapshot) else { return false };
-        let versions = DeployHistory::of(subject).since_deploy(&files_of(subject, &resolved));
+        let files = files_of(subject, &resolved);
 
+        let mut versions = DeployHistory::of(subject).since_deploy(&files);
+        versions.retain(|edits| differs_in(snapshot, Snapshot { edits, ..snapshot }, &files, may_change_sizes));
         self.are_in_any(subject, snapshot, source, &versions)
     }
 
@@ -76,15 +84,27 @@ impl DeployedSizes {
     }
 }
 
-/// The revision of the last deploy, as a workload. It proves nothing if it has the live resources, because `adopt` rewrites
-/// a revision, and a change by hand can return to one.
-fn revision_before_resize(live: &LiveSource) -> Option<Value> {
-    let latest = live.last_deployed_at().checked_add(REVISION_DELAY).ok()?;
-    let existing = live.templates.iter().filter(|kept| kept.created_at <= latest);
-    let template = serde_json::from_str::<Value>(&existing.max_by_key(|kept| kept.revision)?.json).ok()?;
+/// A patch can set a size in a field of any name, such as `value`.
+fn may_change_sizes(path: &[Segment]) -> bool {
+    is_size(path) || !is_volatile(path)
+}
 
-    let workload = json!({"spec": {"template": template}});
-    (!has_resources(&workload, &live.workload)).then_some(workload)
+/// A workload with the resources that all revisions up to the last deploy agree on. If they differ, kapr cannot tell which
+/// came from a deploy and which from a change by hand.
+fn from_revisions(live: &LiveSource) -> Option<Value> {
+    let latest = live.last_deployed_at().checked_add(REVISION_DELAY).ok()?;
+    let revisions = live.templates.iter().filter(|kept| kept.created_at <= latest).collect::<Vec<_>>();
+
+    // A paused workload gets no revision for its deploy.
+    let is_paused = live.workload["spec"]["paused"] == true;
+    if is_paused || revisions.iter().any(|kept| kept.is_rewritten) {
+        return None;
+    }
+
+    let templates = revisions.iter().map(|kept| serde_json::from_str::<Value>(&kept.json).ok());
+    let mut workloads = templates.map(|template| template.as_ref().map(as_workload)).collect::<Option<Vec<_>>>()?;
+    let newest = workloads.pop()?;
+    workloads.iter().all(|earlier| has_resources(earlier, &newest)).then_some(newest)
 }
 
 pub(super) fn has_resources(rendered: &Value, workload: &Value) -> bool {

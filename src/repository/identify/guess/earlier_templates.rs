@@ -112,6 +112,6 @@ impl EarlierTemplates<'_> {
 }
 
 /// A revision keeps nothing but the template.
-fn as_workload(template: &Value) -> Value {
+pub(super) fn as_workload(template: &Value) -> Value {
     json!({"spec": {"template": template}})
 }

@@ -70,7 +70,7 @@ pub(super) fn doubt_about_rivals(
 
     let others = candidates.iter().filter(|other| other.pipeline != source.pipeline);
     let mut others = others.filter_map(|other| Fit::of(subject, snapshot, other)).collect::<Vec<_>>();
-    others.retain(|other| !choice.do_sizes_favor(&choice.chosen, other));
+    others.retain(|other| !choice.do_sizes_rule_out(other));
 
     choice
         .by_hand_edits(&others)
@@ -122,15 +122,31 @@ impl Choice<'_> {
 
         let rival = others.iter().find(|other| {
             let sizes = SizeFit::Installed { contradicted: other.mismatch.contradicted().cloned().collect() };
-            Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some() && self.has_rival_had_sizes(other, deployed)
+            Rivalry::by_sizes(&own, &other.with_sizes(sizes)).is_some() && self.do_sizes_point_to(other, deployed)
         })?;
-
-        let is_own = self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed);
-        (!is_own).then(|| Doubt::SizesOfOtherSource { other: rival.pipeline.label() })
+        Some(Doubt::SizesOfOtherSource { other: rival.pipeline.label() })
     }
 
-    fn has_rival_had_sizes(&self, other: &Fit, deployed: &DeployedSizes) -> bool {
-        deployed.are_in(&other.rendered) || deployed.were_in(self.subject, self.snapshot, &other.pipeline)
+    fn do_sizes_point_to(&self, other: &Fit, deployed: &DeployedSizes) -> bool {
+        if deployed.are_in(&other.rendered) {
+            return !self.is_explained_by_chosen(deployed);
+        }
+
+        // A past version counts only for its resources, because many deploys set or remove the replicas.
+        deployed.were_in(self.subject, self.snapshot, &other.pipeline)
+            && !self.is_explained_by_chosen(&deployed.without_replicas())
+    }
+
+    fn is_explained_by_chosen(&self, deployed: &DeployedSizes) -> bool {
+        self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed)
+    }
+
+    /// A commit after the deploy may have taken the deployed sizes out of `other`.
+    fn do_sizes_rule_out(&self, other: &Fit) -> bool {
+        let deployed = self.deployed.as_ref().filter(|deployed| !deployed.are_in(&other.rendered));
+
+        self.do_sizes_favor(&self.chosen, other)
+            && !deployed.is_some_and(|deployed| deployed.were_in(self.subject, self.snapshot, &other.pipeline))
     }
 
     /// The checkout counts too, because a branch may have been deployed before its merge.
