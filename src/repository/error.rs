@@ -106,6 +106,10 @@ pub enum Absence {
     OtherValues { release: String },
     #[error("no manifest that git tracks has its kind and name; a new one must be committed first")]
     NoManifest,
+    #[error(
+        "no manifest that git tracks has its kind and name; if it comes from helmCharts, name that overlay with --file"
+    )]
+    MayBeInflated,
     #[error("{file} may have it, but cannot be read: {reason}")]
     UnreadableManifest { file: String, reason: String },
 }

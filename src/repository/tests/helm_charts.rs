@@ -6,6 +6,7 @@ use super::helm::{BLOCK, template};
 use super::lineage::{committed, query};
 use super::*;
 use crate::repository::deploy::DeployMethod;
+use crate::repository::error::Absence;
 
 const REAL: &str = "kubectl kustomize --enable-helm --load-restrictor=LoadRestrictionsNone prod";
 
@@ -140,4 +141,16 @@ fn an_overlay_without_an_owner_is_found_by_its_chart() {
 
     // `kubectl apply -k` inflates no chart.
     assert_eq!(placement.deploy, DeployMethod::Unknown);
+}
+
+#[test]
+#[ignore = "needs kubectl and helm"]
+fn an_overlay_that_nothing_points_to_can_be_named() {
+    let mut tree = overlay(&with_entry("valuesFile: values.yaml"));
+    tree.names.retain(|name| name != "argo/shop.yaml" && !name.starts_with("charts/") && !name.contains("app-1.0.0"));
+    tree.live.workload = json!({"metadata": {}});
+    assert!(matches!(tree.place(), Err(PlacementError::Absent { cause: Absence::MayBeInflated, .. })));
+
+    tree.options.naming.file = Some("prod".to_owned());
+    assert_eq!(tree.edit(&[CONFIG_FILE, "prod/kustomization.yaml", "prod/web-resources.yaml"]).unverified(), None);
 }

@@ -111,12 +111,18 @@ fn unreadable_manifest(subject: Subject<'_>) -> Option<Absence> {
     })
 }
 
+fn missing_manifest(subject: Subject<'_>) -> Absence {
+    let mut texts = subject.catalog.files.texts();
+    let inflates_charts = texts.any(|(file, text)| is_kustomization(file) && text.contains("helmCharts"));
+    if inflates_charts { Absence::MayBeInflated } else { Absence::NoManifest }
+}
+
 fn why_no_candidate(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Absence {
     if let Some(owner) = subject.live.owner() {
         return Absence::OtherRepository { owner: owner.to_string() };
     }
     let Some(release) = subject.live.release_name().map(str::to_owned) else {
-        return unreadable_manifest(subject).unwrap_or(Absence::NoManifest);
+        return unreadable_manifest(subject).unwrap_or_else(|| missing_manifest(subject));
     };
     match installed_values(subject, snapshot) {
         None => Absence::UnreadableRelease { release },
