@@ -29,7 +29,7 @@ fn update(manager: &str, container: &str, fields: &Value) -> Value {
     json!({"manager": manager, "operation": "Update", "fieldsV1": fields})
 }
 
-fn update_of_variable(manager: &str, name: &str) -> Value {
+pub(super) fn update_of_variable(manager: &str, name: &str) -> Value {
     update(manager, "log", &json!({"f:env": {format!("k:{}", json!({"name": name})): {"f:value": {}}}}))
 }
 

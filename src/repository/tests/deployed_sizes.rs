@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use super::by_hand::{applied, deployer, resize, with_sizes_of_eu};
+use super::by_hand::{deployer, resize, update_of_variable, with_sizes_of_eu};
 use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, manifests, with_level};
 use super::earlier_templates::deployed;
 use super::followed::{Outcome, doubted, outcome, verified};
@@ -19,7 +19,7 @@ fn with_request(request: &str) -> String {
 }
 
 /// `eu/web.yaml` has 900m and another setting than the workload. `us/web.yaml` has 100m.
-fn after_server_side_apply(update: Value, live_request: &str) -> WorkTree {
+fn after_server_side_apply(update: &Value, live_request: &str) -> WorkTree {
     let mut tree = with_sizes_of_eu();
     tree.live.workload["spec"] = json_documents(&with_request(live_request))[0]["spec"].clone();
     tree.live.workload["metadata"]["managedFields"] = json!([deployer("Apply"), update]);
@@ -31,7 +31,7 @@ fn after_server_side_apply(update: Value, live_request: &str) -> WorkTree {
 #[case::of_the_chosen_file("100m", verified("us"))]
 #[case::of_neither("300m", verified("us"))]
 fn a_scaled_workload_keeps_the_deployed_resources(#[case] request: &str, #[case] want: Outcome) {
-    let mut tree = after_server_side_apply(scale(), request);
+    let mut tree = after_server_side_apply(&scale(), request);
     tree.live.workload["spec"]["replicas"] = json!(7);
 
     assert_eq!(outcome(&tree), want);
@@ -49,7 +49,7 @@ fn a_scaled_workload_keeps_the_deployed_resources(#[case] request: &str, #[case]
 #[case::pruned(&[(AFTER, "900m"), (AFTER, "300m")], verified("us"))]
 fn a_revision_keeps_the_deployed_resources(#[case] revisions: &[(&str, &str)], #[case] want: Outcome) {
     let (_, live_request) = revisions[revisions.len() - 1];
-    let mut tree = after_server_side_apply(resize("kubectl-set"), live_request);
+    let mut tree = after_server_side_apply(&resize("kubectl-set"), live_request);
     for (date, request) in revisions {
         tree = deployed(tree, date, &with_request(request));
     }
@@ -59,7 +59,7 @@ fn a_revision_keeps_the_deployed_resources(#[case] revisions: &[(&str, &str)], #
 
 /// The workload had 900m at the deploy, as only `eu/web.yaml` has.
 fn after_a_resize_to(request: &str) -> WorkTree {
-    deployed(after_server_side_apply(resize("kubectl-set"), request), DEPLOYED_AT, &with_request("900m"))
+    deployed(after_server_side_apply(&resize("kubectl-set"), request), DEPLOYED_AT, &with_request("900m"))
 }
 
 #[test]
@@ -83,12 +83,36 @@ fn a_paused_workload_may_have_no_revision_of_its_deploy() {
     assert_eq!(outcome(&tree), verified("us"));
 }
 
-/// `eu/web.yaml` was applied with 100m, which `us/web.yaml` has too. A change by hand has set the level of `us/web.yaml`.
 #[rstest]
-#[case::after_the_deploy(AFTER, doubted("us"))]
-#[case::before_the_deploy(BEFORE, verified("us"))]
-fn a_later_commit_does_not_rule_out_the_deployed_file(#[case] date: &str, #[case] want: Outcome) {
-    let mut tree = applied(manifests(LONG_BEFORE), &with_level("debug"));
+#[case::below_the_limit(2, doubted("us"))]
+#[case::at_the_limit(1, verified("us"))]
+fn the_revision_of_the_deploy_may_have_been_pruned(#[case] limit: u64, #[case] want: Outcome) {
+    let mut tree = deployed(after_a_resize_to("300m"), AFTER, &with_request("300m"));
+    tree.live.workload["spec"]["revisionHistoryLimit"] = json!(limit);
+
+    assert_eq!(outcome(&tree), want);
+}
+
+/// Only `us/web.yaml` has the revision's request. The level that tells it from `eu/web.yaml` was set by hand.
+#[test]
+fn a_revision_does_not_outweigh_a_change_by_hand() {
+    let mut tree =
+        deployed(after_server_side_apply(&resize("kubectl-set"), "300m"), DEPLOYED_AT, &with_request("100m"));
+    tree.live.workload["metadata"]["managedFields"] =
+        json!([deployer("Apply"), resize("kubectl-set"), update_of_variable("kubectl-edit", "LEVEL")]);
+
+    assert_eq!(outcome(&tree), doubted("us"));
+}
+
+/// Both files had 100m, until `eu/web.yaml` changed. Its level is `debug`, and a change by hand has set that of `us/web.yaml`.
+#[rstest]
+#[case::the_deployed_file_has_changed("debug", AFTER, doubted("us"))]
+#[case::it_had_changed_before_the_deploy("debug", BEFORE, verified("us"))]
+#[case::the_other_file_has_changed("info", AFTER, verified("us"))]
+fn a_later_commit_does_not_rule_out_the_deployed_file(#[case] level: &str, #[case] date: &str, #[case] want: Outcome) {
+    let mut tree = deployed(manifests(LONG_BEFORE), DEPLOYED_AT, &with_level(level));
+    tree.live.workload["metadata"]["managedFields"] =
+        json!([deployer("Apply"), update_of_variable("kubectl-set", "LEVEL")]);
     commit(&mut tree, date, "eu/web.yaml", &with_level("debug").replace("100m", "600m"));
 
     assert_eq!(outcome(&tree), want);

@@ -18,11 +18,16 @@ use crate::repository::live::LiveSource;
 /// How long after a deploy the controller may create its revision.
 const REVISION_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
+/// The old revisions that a controller keeps besides the current one.
+const DEFAULT_HISTORY_LIMIT: u64 = 10;
+
 pub(super) struct DeployedSizes {
     /// A workload with the deployed resources.
     workload: Value,
     /// `None` if a scale has overwritten the only record of them.
     replicas: Option<u64>,
+    /// The resources are those of earlier revisions. They may raise a doubt about a source, but never end one.
+    pub is_from_revisions: bool,
 }
 
 impl DeployedSizes {
@@ -30,7 +35,7 @@ impl DeployedSizes {
     pub(super) fn of(live: &LiveSource) -> Option<Self> {
         let managers = match LastDeploy::of(&live.workload) {
             LastDeploy::Manifest(workload) => {
-                return Some(Self { replicas: Some(json::replicas(&workload)), workload });
+                return Some(Self { replicas: Some(json::replicas(&workload)), workload, is_from_revisions: false });
             }
             LastDeploy::Managers(managers) => managers,
         };
@@ -40,11 +45,12 @@ impl DeployedSizes {
         let is_scaled = edited_sizes.iter().any(|path| !is_resource(path));
 
         let workload = if is_resized { from_revisions(live)? } else { live.workload.clone() };
-        Some(Self { workload, replicas: (!is_scaled).then(|| json::replicas(&live.workload)) })
+        let replicas = (!is_scaled).then(|| json::replicas(&live.workload));
+        Some(Self { workload, replicas, is_from_revisions: is_resized })
     }
 
     pub(super) fn without_replicas(&self) -> Self {
-        Self { workload: self.workload.clone(), replicas: None }
+        Self { workload: self.workload.clone(), replicas: None, ..*self }
     }
 
     /// Whether a rendered workload has these sizes. One without replicas leaves them to an autoscaler.
@@ -68,7 +74,8 @@ impl DeployedSizes {
 
         let mut versions = DeployHistory::of(subject).since_deploy(&files);
         versions.retain(|edits| differs_in(snapshot, Snapshot { edits, ..snapshot }, &files, may_change_sizes));
-        self.are_in_any(subject, snapshot, source, &versions)
+        // The oldest version is the likeliest.
+        self.are_in_any(subject, snapshot, source, versions.iter().rev())
     }
 
     pub(super) fn are_in_any<'e>(
@@ -97,7 +104,9 @@ fn from_revisions(live: &LiveSource) -> Option<Value> {
 
     // A paused workload gets no revision for its deploy.
     let is_paused = live.workload["spec"]["paused"] == true;
-    if is_paused || revisions.iter().any(|kept| kept.is_rewritten) {
+    let history_limit = live.workload["spec"]["revisionHistoryLimit"].as_u64().unwrap_or(DEFAULT_HISTORY_LIMIT);
+    let may_be_pruned = live.templates.len() as u64 > history_limit;
+    if is_paused || may_be_pruned || revisions.iter().any(|kept| kept.is_rewritten) {
         return None;
     }
 

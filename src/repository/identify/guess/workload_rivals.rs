@@ -13,6 +13,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::slice;
 
 use serde_json::Value;
 
@@ -69,14 +70,16 @@ pub(super) fn doubt_about_rivals(
     let choice = Choice { subject, snapshot, source, chosen, deployed, has_edited_resources };
 
     let others = candidates.iter().filter(|other| other.pipeline != source.pipeline);
-    let mut others = others.filter_map(|other| Fit::of(subject, snapshot, other)).collect::<Vec<_>>();
-    others.retain(|other| !choice.do_sizes_rule_out(other));
+    let others = others.filter_map(|other| Fit::of(subject, snapshot, other));
+    let (of_other_sizes, others): (Vec<_>, Vec<_>) =
+        others.partition(|other| choice.do_sizes_favor(&choice.chosen, other));
 
     choice
         .by_hand_edits(&others)
         .or_else(|| choice.by_better_fit(&others))
         .or_else(|| choice.by_sizes(&others))
         .or_else(|| choice.by_earlier_templates(&others))
+        .or_else(|| choice.by_former_sizes(&of_other_sizes))
         .or_else(|| choice.by_new_files())
 }
 
@@ -133,20 +136,20 @@ impl Choice<'_> {
         }
 
         // A past version counts only for its resources, because many deploys set or remove the replicas.
-        deployed.were_in(self.subject, self.snapshot, &other.pipeline)
-            && !self.is_explained_by_chosen(&deployed.without_replicas())
+        let resources = deployed.without_replicas();
+
+        // This is the usual case, and needs no render of the rival's history.
+        let awaits_deploy = resources.were_in(self.subject, self.snapshot, &self.chosen.pipeline);
+
+        !awaits_deploy && self.had_deployed_sizes(other) && !self.is_explained_by_chosen(&resources)
+    }
+
+    fn had_deployed_sizes(&self, other: &Fit) -> bool {
+        self.deployed.as_ref().is_some_and(|deployed| deployed.were_in(self.subject, self.snapshot, &other.pipeline))
     }
 
     fn is_explained_by_chosen(&self, deployed: &DeployedSizes) -> bool {
         self.has_chosen_had_sizes(deployed) || self.has_sizes_under_other_name(deployed)
-    }
-
-    /// A commit after the deploy may have taken the deployed sizes out of `other`.
-    fn do_sizes_rule_out(&self, other: &Fit) -> bool {
-        let deployed = self.deployed.as_ref().filter(|deployed| !deployed.are_in(&other.rendered));
-
-        self.do_sizes_favor(&self.chosen, other)
-            && !deployed.is_some_and(|deployed| deployed.were_in(self.subject, self.snapshot, &other.pipeline))
     }
 
     /// The checkout counts too, because a branch may have been deployed before its merge.
@@ -177,6 +180,13 @@ impl Choice<'_> {
         };
 
         templates.doubt(others.iter().map(|other| &other.pipeline))
+    }
+
+    /// A commit after the deploy may have given the real source other sizes.
+    fn by_former_sizes(&self, others: &[Fit]) -> Option<Doubt> {
+        others.iter().find_map(|other| {
+            self.by_earlier_templates(slice::from_ref(other)).filter(|_| self.had_deployed_sizes(other))
+        })
     }
 
     fn by_new_files(&self) -> Option<Doubt> {
@@ -219,6 +229,7 @@ impl Choice<'_> {
         let by_deployed_sizes = self
             .deployed
             .as_ref()
+            .filter(|deployed| !deployed.is_from_revisions)
             .is_some_and(|deployed| deployed.are_in(&one.rendered) && !deployed.are_in(&other.rendered));
 
         (by_resources && !self.has_edited_resources) || by_deployed_sizes
