@@ -136,7 +136,9 @@ impl Walk<'_> {
         let text = self.snapshot.text(&self.snapshot.files.canonical(file));
         let documents = text.and_then(|text| references::documents(&text));
         if documents.is_none() {
-            self.incomplete(format!("{file} has invalid YAML"));
+            let problem =
+                if self.has(file) { "has invalid YAML" } else { "is missing from a commit that kapr must render" };
+            self.incomplete(format!("{file} {problem}"));
         }
         documents.unwrap_or_default()
     }

@@ -72,3 +72,18 @@ fn every_kind_of_reference_is_resolved(
 fn kustomize_does_not_run_on_what_is_not_resolved(#[case] field: &str, #[case] target: &str, #[case] reason: &str) {
     assert_stopped(field, target, reason);
 }
+
+/// As when an undo renders a commit from before the overlay was moved.
+#[test]
+fn a_missing_kustomization_is_not_called_invalid() {
+    let tree = WorkTree::new(&BASE).without_tools();
+    let (repository, ..) = tree.request();
+
+    let output =
+        repository.catalog.renderer.render(repository.snapshot(), &Build::of_file("gone/kustomization.yaml"), None);
+
+    assert_eq!(
+        output.incomplete_reason.as_deref(),
+        Some("gone/kustomization.yaml is missing from a commit that kapr must render")
+    );
+}
