@@ -11,7 +11,7 @@ use super::files::Snapshot;
 use super::identify::question::Question;
 use super::identify::{Scope, Sought, identify, question::helmfile_values_files, question::question_after};
 use super::live::LiveSource;
-use super::saved::{is_cluster, is_release, named_source, release_identity};
+use super::saved::{is_cluster, is_release, named_source, release_identity, unusable_entry};
 use super::{Naming, Placement, PlacementOptions, Repository, json};
 
 use super::edit::templates::ignores_values;
@@ -168,7 +168,7 @@ fn why_overlay_is_unmatched(subject: Subject<'_>, entry: &OverlayEntry) -> Optio
     }
 
     let is_own = entry.workload == subject.workload.to_string();
-    is_own.then(|| format!("the entry for {} in {CONFIG_FILE} does not lead to {}", entry.path, entry.workload))
+    is_own.then(|| unusable_entry(&entry.path, subject.workload))
 }
 
 fn of_other_cluster(subject: Subject<'_>, meaning: &str) -> String {

@@ -100,6 +100,11 @@ fn with_overlays(subject: Subject<'_>, mut named: Naming, config: &RepositoryCon
     named
 }
 
+/// What kapr says about the workload's own entry, if it cannot use the path.
+pub(super) fn unusable_entry(path: &str, workload: &WorkloadRef) -> String {
+    format!("the entry for {path} in {CONFIG_FILE} does not lead to {workload}")
+}
+
 /// Whether flags name a source, and are meant for this workload.
 fn has_flags(subject: Subject<'_>, naming: &Naming) -> bool {
     let is_only_for_helmfiles = naming.declared_environment().is_some() && naming.named_file().is_none();

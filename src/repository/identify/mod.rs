@@ -35,8 +35,8 @@ use super::doubt::Doubt;
 use super::error::PlacementError;
 use super::files::{Edits, Snapshot};
 use super::render::build::Build;
-use super::saved::named_source;
-use super::{CONFIG_FILE, NamedBy, Naming};
+use super::saved::{named_source, unusable_entry};
+use super::{NamedBy, Naming};
 use crate::core::model::resources::ContainerResources;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::error::Absence;
@@ -146,8 +146,7 @@ fn unused_entry_note(subject: Subject<'_>, naming: &Naming, chosen: &Source) -> 
     let is_unused = naming.named_by == Some(NamedBy::Entry) && chosen.naming.named_by != naming.named_by;
     let path = naming.named_file().filter(|_| is_unused && !reads_named_file_in(subject, naming, chosen))?;
 
-    let (workload, source) = (subject.workload, chosen.pipeline.label());
-    Some(format!("the entry for {path} in {CONFIG_FILE} does not lead to {workload}, so kapr has chosen {source}"))
+    Some(format!("{}, so kapr has chosen {}", unusable_entry(path, subject.workload), chosen.pipeline.label()))
 }
 
 fn reads_named_file_in(subject: Subject<'_>, naming: &Naming, source: &Source) -> bool {

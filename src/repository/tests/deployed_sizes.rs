@@ -3,10 +3,10 @@
 use rstest::rstest;
 
 use super::by_hand::{deployer, resize, update_of_variable, with_sizes_of_eu};
-use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, manifests, with_level};
+use super::deployed::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, manifests, with_level};
 use super::earlier_templates::deployed;
 use super::followed::{Outcome, doubted, outcome, verified};
-use super::guessed_sources::with_overlay;
+use super::guessed_sources::{created_in_shop, with_overlay};
 use super::*;
 use crate::core::model::workload::template_revision::KeptTemplate;
 
@@ -123,13 +123,10 @@ fn a_later_commit_does_not_rule_out_the_deployed_file(#[case] level: &str, #[cas
 #[ignore = "needs kubectl"]
 fn replicas_do_not_speak_for_a_base_that_has_changed() {
     let overlay = "resources: [../base]\nnamespace: shop\nreplicas: [{name: web, count: 2}]\n";
-    let mut tree = WorkTree::new(&BASE).with(&[("large/kustomization.yaml", overlay)]);
-    tree.live.workload = json_documents(WEB).remove(0);
-    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": DEPLOYED_AT});
+    let files = WorkTree::new(&BASE).with(&[("large/kustomization.yaml", overlay)]);
+    let mut tree = created_in_shop(files, DEPLOYED_AT, WEB);
     tree.live.workload["spec"]["replicas"] = json!(5);
 
-    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
-    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
     commit(&mut tree, AFTER, "base/web.yaml", &WEB.replace("100m", "150m"));
 
     assert_eq!(tree.identify().unwrap().doubts.text(), None);
@@ -152,12 +149,8 @@ fn another_file_may_have_lost_the_deployed_sizes(#[case] date: &str, #[case] wan
 #[case::neither("70m", true)]
 #[ignore = "needs kubectl"]
 fn a_base_may_have_lost_the_deployed_resources(#[case] request: &str, #[case] is_verified: bool) {
-    let mut tree = with_overlay("namespace: shop", "50m");
-    tree.live.workload = json_documents(&WEB.replace("100m", request)).remove(0);
-    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": DEPLOYED_AT});
+    let mut tree = created_in_shop(with_overlay("namespace: shop", "50m"), DEPLOYED_AT, &WEB.replace("100m", request));
 
-    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
-    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
     commit(&mut tree, AFTER, "base/web.yaml", &WEB.replace("100m", "120m"));
     commit(&mut tree, AFTER, "large/size.yaml", &WEB.replace("100m", "60m"));
 

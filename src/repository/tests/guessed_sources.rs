@@ -176,15 +176,20 @@ fn only_resources_speak_for_a_base(#[case] in_overlay: &str, #[case] replicas: u
 #[test]
 #[ignore = "needs kubectl"]
 fn a_request_that_waits_for_its_deploy_does_not_speak_for_the_base() {
-    let mut tree = with_overlay("namespace: shop", "100m");
-    tree.live.workload = json_documents(WEB).remove(0);
-    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": BEFORE});
-
-    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
-    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
+    let mut tree = created_in_shop(with_overlay("namespace: shop", "100m"), BEFORE, WEB);
     commit(&mut tree, AFTER, "large/size.yaml", &WEB.replace("100m", "50m"));
 
     assert_eq!(tree.identify().unwrap().doubts.text(), None);
+}
+
+/// Commits the files, and later creates the workload from this manifest.
+pub(super) fn created_in_shop(mut tree: WorkTree, date: &str, manifest: &str) -> WorkTree {
+    git(&tree, LONG_BEFORE, &["init", "--quiet"]);
+    commit(&mut tree, LONG_BEFORE, "README.md", "The shop\n");
+
+    tree.live.workload = json_documents(manifest).remove(0);
+    tree.live.workload["metadata"] = json!({"name": "web", "namespace": "shop", "creationTimestamp": date});
+    tree
 }
 
 pub(super) fn with_overlay(namespace: &str, request: &str) -> WorkTree {

@@ -67,7 +67,7 @@ impl DeployedSizes {
         self.replicas.is_some() && rendered["spec"]["replicas"].as_u64() == self.replicas
     }
 
-    /// Whether an earlier version of the source, since the deploy, had these sizes. Ask [`Self::are_in`] about today's.
+    /// Whether the source had these sizes at the deploy or later. It skips the current version, which [`Self::are_in`] checks.
     pub(super) fn were_in(&self, subject: Subject<'_>, snapshot: Snapshot<'_>, source: &Pipeline) -> bool {
         let Ok(resolved) = source.resolve(subject.catalog, snapshot) else { return false };
         let files = files_of(subject, &resolved);
@@ -104,9 +104,11 @@ fn from_revisions(live: &LiveSource) -> Option<Value> {
 
     // A paused workload gets no revision for its deploy.
     let is_paused = live.workload["spec"]["paused"] == true;
+
     let history_limit = live.workload["spec"]["revisionHistoryLimit"].as_u64().unwrap_or(DEFAULT_HISTORY_LIMIT);
     let may_be_pruned = live.templates.len() as u64 > history_limit;
-    if is_paused || may_be_pruned || revisions.iter().any(|kept| kept.is_rewritten) {
+    let is_rewritten = revisions.iter().any(|kept| kept.is_rewritten);
+    if is_paused || may_be_pruned || is_rewritten {
         return None;
     }
 

@@ -9,7 +9,8 @@
 //! | has had the oldest pod templates of the workload, which the chosen one has not | a deploy of files that git lacks |
 //! | fits better, but only the default branch has it | the checkout is older than the environment |
 //!
-//! Each raises only a doubt, and none counts if the sizes favor the chosen source.
+//! Each raises only a doubt. If the sizes favor the chosen source, a rival counts only if it has had both the deployed sizes
+//! and the oldest pod templates.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -135,10 +136,10 @@ impl Choice<'_> {
             return !self.is_explained_by_chosen(deployed);
         }
 
-        // A past version counts only for its resources, because many deploys set or remove the replicas.
+        // Against a past version of the rival, the chosen source needs only the resources. Many deploys set the replicas.
         let resources = deployed.without_replicas();
 
-        // This is the usual case, and needs no render of the rival's history.
+        // Usually a change of the chosen source waits for its deploy, and the rival's history need not be rendered.
         let awaits_deploy = resources.were_in(self.subject, self.snapshot, &self.chosen.pipeline);
 
         !awaits_deploy && self.had_deployed_sizes(other) && !self.is_explained_by_chosen(&resources)
