@@ -162,6 +162,8 @@ fn started_rollout(count: usize) -> Rollout {
         task: RunTask::Rollout,
         limits_fit_usage: false,
         confirmed: None,
+        judgement: kapr::core::record::journal::Judgement::default(),
+        keeps_superseded: false,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
         contested_nodes: BTreeSet::new(),

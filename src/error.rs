@@ -131,6 +131,11 @@ impl CommandError {
         self.error.downcast_ref().is_some_and(PreflightError::is_denial)
     }
 
+    /// The user's command with `--force`, if that overrides this refusal.
+    pub(crate) fn forced(&self) -> Option<&Suggestion> {
+        self.error.downcast_ref().and_then(PreflightError::forced)
+    }
+
     /// Whether the user may not read or write something.
     pub(crate) fn is_forbidden(&self) -> bool {
         matches!(self.error.downcast_ref(), Some(ClusterError::Forbidden { .. }))

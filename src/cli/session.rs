@@ -28,6 +28,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
 use crate::core::record::journal::{Entry, Record};
 use crate::core::record::stored_text::policy_warnings;
+use crate::engine::hazards::SharedHistory;
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity, StatusReader};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -68,6 +69,7 @@ pub struct Session {
     pub is_embedded: bool,
     query_permits: Arc<Semaphore>,
     prometheus: Arc<PrometheusClients>,
+    history: Arc<SharedHistory>,
     pub(crate) terminal: Terminal,
 }
 
@@ -137,6 +139,7 @@ impl Session {
             is_embedded: false,
             query_permits: Arc::clone(&Scope::current().query_permits),
             prometheus: Arc::clone(&Scope::current().prometheus),
+            history: Arc::default(),
             terminal,
         })
     }
@@ -182,7 +185,13 @@ impl Session {
             is_read_only: self.is_read_only,
             query_permits: &self.query_permits,
             prometheus: &self.prometheus,
+            history: &self.history,
         }
+    }
+
+    /// Lets the workloads of a command share the queries for their hazards.
+    pub(crate) fn expect_histories<'a>(&self, workloads: impl IntoIterator<Item = &'a WorkloadRef>) {
+        self.history.expect(workloads);
     }
 
     /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.

@@ -50,6 +50,7 @@ use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::rollout::effect::Resize;
@@ -231,6 +232,10 @@ impl KubeCluster {
     /// Other controllers that act on the same resources. Those the user cannot list are omitted.
     pub async fn conflicting_controllers(&self, reference: &WorkloadRef) -> Vec<ConflictingController> {
         workloads::conflicting_controllers(&self.read, reference).await
+    }
+
+    pub(crate) async fn autoscalers(&self, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
+        crate::cluster::resources::keda::autoscalers(&self.read, reference).await
     }
 
     /// Every pod that the workload's selector matches, listed in pages.

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use crate::cli::args::formats;
 use crate::cli::args::global::DEFAULT_HEADING;
 use crate::cli::args::recommendation::RecommendationArgs;
-use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::args::rollout::{ForceArg, RolloutArgs};
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, note, print, warn};
@@ -59,6 +59,8 @@ pub struct JobArgs {
     pub recommendation: RecommendationArgs,
     #[command(flatten)]
     pub git: crate::cli::args::git::GitArgs,
+    #[command(flatten)]
+    pub force: ForceArg,
     /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
@@ -80,6 +82,11 @@ pub struct JobArgs {
 }
 
 impl JobArgs {
+    fn rollout(&self) -> RolloutArgs {
+        let (recommendation, git) = (self.recommendation.clone(), self.git.clone());
+        RolloutArgs { recommendation, git, force: self.force, ..RolloutArgs::default() }
+    }
+
     fn failure_budget(&self, workloads: usize) -> usize {
         if self.keep_going { common_cause::fixed_budget(workloads) } else { self.max_failed.resolve(workloads) }
     }
@@ -99,8 +106,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let session = &clusters.sessions[0];
     formats::validate(&session.output.output, "job")?;
     validate_name(args)?;
-    let rollout =
-        RolloutArgs { recommendation: args.recommendation.clone(), git: args.git.clone(), ..RolloutArgs::default() };
+    let rollout = args.rollout();
     let (targets, coverage) = Box::pin(resolve(&rollout, &clusters)).await?;
     if coverage.is_partial && !rollout.selection().is_listed() {
         return Err(
@@ -131,7 +137,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let name = args.name.clone().unwrap_or_else(|| {
         // The hash covers every immutable field, so other flags yield a new Job and `kubectl apply` does not fail.
         let text = format!("{recommendations:?} {} {max_failed} {:?} {known_rollback}", args.image, args.reason);
-        format!("kapr-{}", hex_digest(text, 8))
+        format!("kapr-{}", hex_digest(if args.force.force { text + " --force" } else { text }, 8))
     });
     let job = FleetJob {
         name: &name,
@@ -140,6 +146,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         parallel: args.parallel.resolve(specs.len()).min(specs.len()),
         max_failed,
         reason: args.reason.as_deref(),
+        force: args.force.force,
         known_rollback,
         recommendations,
     };

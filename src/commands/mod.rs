@@ -46,6 +46,7 @@ use crate::cli::session::Session;
 use crate::cli::ui::streams::{print, say_field, say_not_read, stderr_columns, write_stderr_verbatim};
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::BranchArgs;
+use crate::core::preflight::request::Repetition;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::format::json::add_failures;
@@ -71,6 +72,8 @@ pub struct Cli {
     pub kube: KubeFlags,
     #[command(flatten)]
     pub output: OutputFlags,
+    #[arg(skip)]
+    repetition: Option<Arc<Repetition>>,
 }
 
 #[derive(Subcommand, Debug)]
@@ -230,6 +233,9 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
             // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
             args.ends_with_separator = words.last().is_some_and(|last| last == "--");
         }
+        let selection = cli.command.selection().map(|(_, selection)| &*selection);
+        cli.repetition =
+            selection.and_then(|selection| help::repetition::of(&command, &matches, selection)).map(Arc::new);
         cli.kube.branch_args = cli.command.branch_args();
         cli.kube.is_for_all_namespaces =
             cli.command.selection().is_some_and(|(_, selection)| selection.may_span_namespaces());
@@ -255,7 +261,11 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
     let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
     let line = cli.command.can_be_continued().then(|| help::command_line::CommandLine::parse(&words).to_string());
-    Scope::current().invocation.get_or_init(|| Invocation { flags: flags.clone(), line });
+    Scope::current().invocation.get_or_init(|| Invocation {
+        flags: flags.clone(),
+        line,
+        repetition: cli.repetition.clone(),
+    });
     let result = Box::pin(dispatch_with_pod_hints(cli, &words)).await;
     say_failures(&result);
 
@@ -316,7 +326,7 @@ async fn dispatch_with_pod_hints(cli: Cli, words: &[OsString]) -> CommandResult 
 
 async fn dispatch(cli: Cli) -> CommandResult {
     let has_contexts = !cli.contexts().is_empty();
-    let Cli { mut command, mut kube, output } = cli;
+    let Cli { mut command, mut kube, output, .. } = cli;
     if let Some((verb, selection)) = command.selection() {
         selection.validate(verb)?;
         // A name may mean another kind in each cluster.

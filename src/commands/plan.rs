@@ -10,7 +10,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
 use crate::cli::args::prices::PriceFlags;
 use crate::cli::args::recommendation::RecommendationArgs;
-use crate::cli::args::rollout::{DryRun, RolloutArgs};
+use crate::cli::args::rollout::{DryRun, ForceArg, RolloutArgs};
 use crate::cli::session::{Session, shared_flags};
 use crate::cli::ui::streams::{not_read_note, print};
 use crate::core::base::exit::Exit;
@@ -40,6 +40,8 @@ pub struct PlanArgs {
     pub recommendation: RecommendationArgs,
     #[command(flatten)]
     pub git: GitArgs,
+    #[command(flatten)]
+    pub force: ForceArg,
     /// Exit with 10 if there is something to change
     ///
     /// Exit with 7 if the rollout would be refused, for example because the revision is denied or no pod is eligible.
@@ -55,14 +57,15 @@ pub struct PlanArgs {
 }
 
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let PlanArgs { recommendation, git, exit_code, history, fleet, prices } = args;
+    let PlanArgs { recommendation, git, force, exit_code, history, fleet, prices } = args;
     let is_markdown = output.output == OutputFormat::Markdown;
     if prices.prices().is_some() && !is_markdown {
         return Err(CommandError::usage("plan shows the cost only with -o markdown"));
     }
     // A fleet's plan is a stream of events, like a rollout.
     formats::validate(&output.output, if fleet.is_set() && !is_markdown { "rollout" } else { "plan" })?;
-    let args = RolloutArgs { recommendation, git, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
+    let args =
+        RolloutArgs { recommendation, git, force, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let mut clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     clusters.sessions = clusters.sessions.iter().map(Session::snapshot).collect();
     let (targets, coverage) = Box::pin(resolve(&args, &clusters)).await?;

@@ -17,6 +17,8 @@ use super::preflight::{PreflightReport, RunSpec};
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::{Amounts, Slot};
 use crate::core::model::team_settings::{Holder, TeamAnnotations};
+use crate::core::preflight::request::Request;
+use crate::core::record::journal::Judgement;
 use crate::core::record::journal::{Record, RunStarted, RunSummary, RunTask, UnwellPods};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
@@ -98,6 +100,8 @@ pub(crate) fn run_started() -> RunStarted {
         task: RunTask::Rollout,
         limits_fit_usage: false,
         confirmed: None,
+        judgement: Judgement::default(),
+        keeps_superseded: false,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
         contested_nodes: BTreeSet::new(),
@@ -210,6 +214,7 @@ pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> R
     RunSpec {
         branch: None,
         has_explicit_pace: false,
+        request: Request::default(),
         recommendation: serde_json::from_value(recommendation).unwrap(),
         policy: Policy::default(),
         origin: "--set".into(),
@@ -230,6 +235,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         heap_checks: Vec::new(),
         oversized_volumes: BTreeSet::new(),
         hazards: Vec::new(),
+        page_cache: BTreeSet::new(),
         confirmed: crate::core::record::journal::Confirmed::default(),
         surge_warning: None,
         node_autoscaler: None,

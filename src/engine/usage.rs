@@ -12,7 +12,6 @@ use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
-use crate::cluster::resources::namespaces;
 use crate::core::analysis::series::metric_names::MetricSet;
 use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::series::{HistoryQuery, HistoryResult};
@@ -93,8 +92,7 @@ impl PreflightRunner<'_> {
 
     /// Those of its annotations. If the namespace cannot be read, the default can only add a warning.
     pub(super) async fn percentiles(&self, workload: &WorkloadView) -> Percentiles {
-        let of_namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
-        workload.annotations.clone().or(&of_namespace.unwrap_or_default()).percentiles(Percentiles::default())
+        self.annotations(workload).await.percentiles(Percentiles::default())
     }
 
     /// Reads the usage of each target until now. A discovered Prometheus is named in `notices`. `only` is

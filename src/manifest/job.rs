@@ -14,6 +14,7 @@ pub(crate) struct FleetJob<'a> {
     pub parallel: usize,
     pub max_failed: usize,
     pub reason: Option<&'a str>,
+    pub force: bool,
     /// The end of the last rollback of any of its workloads. A later one ends the work on its workload.
     pub known_rollback: jiff::Timestamp,
     /// Recommendation files, in execution order. The position of each is its completion index.
@@ -93,6 +94,7 @@ impl FleetJob<'_> {
         };
         let recommendation = format!("{MOUNT_PATH}/$(JOB_COMPLETION_INDEX).yaml");
         let mut args = vec!["rollout".to_owned(), "-f".to_owned(), recommendation, "--yes".to_owned()];
+        args.extend(self.force.then(|| "--force".to_owned()));
         // Kubernetes expands `$(NAME)` in an argument, and turns `$$` into `$`.
         args.extend(self.reason.map(|reason| format!("--reason={}", reason.replace('$', "$$"))));
         let sources = config_map_names.iter().map(|name| json!({"configMap": {"name": name}})).collect::<Vec<_>>();

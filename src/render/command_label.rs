@@ -15,6 +15,7 @@ pub(crate) fn command_label(command: &Suggestion) -> &'static str {
         Purpose::Validate => "to validate",
         Purpose::ReturnToTemplate => "to go back",
         Purpose::KeepEarlier => "keep earlier",
+        Purpose::Force => "to force it",
         Purpose::Explain => "to see why",
     }
 }

@@ -19,6 +19,7 @@ use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{RunStarted, RunSummary};
+use crate::core::record::stored_text::commits::REVERTS;
 use crate::core::record::stored_text::commits::{NOT_VALIDATED, NOT_VERIFIED, NOTE};
 use crate::core::review::history::{run_marker, undo_marker};
 use crate::core::rollout::fleet::RequestsDelta;
@@ -140,7 +141,7 @@ impl Review {
             .iter()
             .map(|reason| format!("Takes out proposed values: {}.", reason.to_data()))
             .collect::<Vec<_>>();
-        lines.extend(self.reverts.iter().map(|range| format!("Restores the values from before {range}.")));
+        lines.extend(self.reverts.iter().map(|range| format!("{REVERTS} {range}.")));
         if self.is_proposal {
             let (change, pods) = (requests_delta_text(self.saving.0), text::plural(self.saving.1, "pod"));
             if self.saving.1 > 0 {

@@ -57,7 +57,9 @@ fn message(error: &PreflightError) -> Hint {
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
         E::WouldPreempt { workload, victims } => victims.message(workload),
         E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
-        E::Hazard { workload, hazard } => hazard_message(workload, hazard),
+        E::Hazard { workload, refusal } => {
+            format!("{workload}: {}", refusal.hazards.iter().map(hazard_message).collect::<Vec<_>>().join("; also, "))
+        }
         E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),
         E::PrometheusNotConfigured { needed_by, reason, .. } => {
             format!("{needed_by} requires Prometheus, but none is configured and {reason}")
@@ -142,7 +144,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         }
         E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
-        E::Hazard { workload, hazard } => Vec::from_iter(hazard.remedy(workload)),
+        E::Hazard { workload, refusal } => refusal.hints(workload),
         E::HistoryRisk { exceeds_memory_limit: true, .. } => {
             vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary").into()]
         }
@@ -393,13 +395,11 @@ pub(super) fn and_more(pods: usize) -> String {
     if pods > 1 { format!(" (and {} more)", pods - 1) } else { String::new() }
 }
 
-fn hazard_message(workload: &WorkloadRef, hazard: &Hazard) -> String {
-    let Evidence::Heap { check, .. } = &hazard.evidence else { return format!("{workload}: {hazard}") };
+fn hazard_message(hazard: &Hazard) -> String {
+    let Evidence::Heap { check, .. } = &hazard.evidence else { return hazard.to_string() };
     let (limit, size) = ResourceKey::LimitsMemory.display_pair(check.after, check.heap.max.bytes().unwrap_or_default());
     let (container, heap, setting) = (&check.container, check.heap_label(), check.setting_label());
-    format!(
-        "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
-    )
+    format!("container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})")
 }
 
 fn prometheus_hints(candidates: &[String], provider_hint: Option<&str>) -> Vec<Hint> {

@@ -146,6 +146,8 @@ impl RecordBuilder {
             task: RunTask::Rollout,
             limits_fit_usage: false,
             confirmed: None,
+            judgement: crate::core::record::journal::Judgement::default(),
+            keeps_superseded: false,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
             contested_nodes: BTreeSet::new(),

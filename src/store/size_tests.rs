@@ -71,6 +71,8 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         task: RunTask::Rollout,
         limits_fit_usage: false,
         confirmed: None,
+        judgement: crate::core::record::journal::Judgement::default(),
+        keeps_superseded: false,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
         contested_nodes: [].into(),

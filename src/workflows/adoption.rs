@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::cli::ui::streams::inform;
 use crate::clock::Clock as _;
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
@@ -15,6 +17,7 @@ use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::final_check::Live;
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
+use crate::workflows::credentials::CredentialGuard;
 
 /// For all workloads of a command together, and at most `--hold-timeout`.
 pub(crate) const MAX_WAIT: Duration = Duration::from_mins(2);
@@ -41,15 +44,20 @@ impl AdoptionPreflight {
         workload: &WorkloadRef,
         left_out: &ContainerResources,
     ) -> Result<AdoptionCheck, PreflightFailure> {
-        let first =
-            Box::pin(snapshot.preflight().check_adoption(workload, self.options, self.selected, left_out)).await;
+        let prometheus = |recorded: Option<&PrometheusSource>| prometheus_of(live, recorded);
+        let check = async |session: &Session| {
+            Box::pin(session.preflight().check_adoption(workload, self.options, self.selected, left_out, &prometheus))
+                .await
+        };
+
+        let first = check(snapshot).await;
         let Err(PreflightFailure::Refused(PreflightError::Adoption(error))) = &first else { return first };
         if !matches!(**error, AdoptionError::PodNotReady { has_values: false, .. }) {
             return first;
         }
 
         Box::pin(self.await_starting_pods(live, workload)).await?;
-        Box::pin(live.preflight().check_adoption(workload, self.options, self.selected, left_out)).await
+        check(live).await
     }
 
     async fn await_starting_pods(&self, live: &Session, reference: &WorkloadRef) -> Result<(), PreflightFailure> {
@@ -69,4 +77,13 @@ impl AdoptionPreflight {
         }
         Ok(())
     }
+}
+
+/// That of the `KAPR_PROMETHEUS_*` variables, or else the `recorded` one if the user trusts it, or else a discovered one.
+fn prometheus_of(session: &Session, recorded: Option<&PrometheusSource>) -> PrometheusSource {
+    // The variables name the user's own Prometheus, which knows nothing of a demo.
+    let named = PrometheusFlags::default().resolve().ok().filter(|_| !session.is_embedded).unwrap_or_default();
+    let guard = CredentialGuard { session, trusted_source: None, yes: true, warn: &|_| {} };
+    let recorded = recorded.filter(|source| !named.is_configured() && source.missing_secret_flags().is_empty());
+    recorded.and_then(|source| guard.if_trusted(source)).unwrap_or(named)
 }

@@ -5,6 +5,7 @@ pub(crate) mod bare_names;
 pub(crate) mod branch;
 pub(crate) mod contexts;
 mod control;
+mod credentials;
 pub(crate) mod deny_list;
 pub(crate) mod fitting;
 pub(crate) mod fleet;

@@ -24,6 +24,7 @@ use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::recommender::Delivery;
+use crate::core::preflight::request::Request;
 use crate::core::record::journal::FLAGS_ORIGIN;
 use crate::core::record::run::policy::{Policy, PolicyPatch};
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -342,7 +343,7 @@ impl RecommendationArgs {
         let sets_steps = [&flags, policy].iter().any(|patch| patch.steps.is_some() || patch.pause.is_some());
         let policy = flags.apply_to(policy.apply_to(Policy::default()));
         let has_explicit_pace = sets_steps || policy.analysis.is_enabled();
-        RunSpec { recommendation, policy, has_explicit_pace, origin, branch: None }
+        RunSpec { recommendation, policy, has_explicit_pace, origin, branch: None, request: Request::default() }
     }
 
     /// Adds the Prometheus of the environment variables, and validates the analysis.

@@ -2,7 +2,8 @@
 
 use super::branch;
 use super::branch::rollout::{Resolved, print_review};
-use super::pipeline::credentials::CredentialGuard;
+use super::credentials::CredentialGuard;
+use super::pipeline::rollout::add_request;
 use super::pipeline::{Clusters, Coverage, Target, warn_skipped};
 use super::recommendations::Loaded;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
@@ -103,12 +104,13 @@ pub(crate) fn report_unchanged_branch(
 
 /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
 pub(crate) async fn load_specs(args: &RolloutArgs, session: &Session) -> CommandResult<Loaded<RunSpec>> {
-    let specs = args.recommendation.read(&session.source_scope(), Some(session)).await?;
+    let mut specs = args.recommendation.read(&session.source_scope(), Some(session)).await?;
     for spec in specs.items.iter().filter(|spec| spec.policy.queries_prometheus() || args.history.is_some()) {
         let guard = CredentialGuard::of_rollout(session, args, spec, &warn);
         if guard.trusted_source.is_none() {
             guard.authorize(&spec.policy.analysis.prometheus, &spec.origin)?;
         }
     }
+    add_request(args, session, &mut specs.items);
     Ok(specs)
 }

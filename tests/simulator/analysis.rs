@@ -94,7 +94,7 @@ impl AnalysisScenario {
         let evaluator = rng.pick(&["auto", detector]);
         let steps = rng.pick(&["1,100%", "1,50%,100%"]);
         let rollout = format!(
-            "rollout deployment/web --set {change} --steps {steps} --pause 5s --analyze {evaluator} --lookback {0}s \
+            "rollout deployment/web --set {change} --force --steps {steps} --pause 5s --analyze {evaluator} --lookback {0}s \
              --analysis-timeout {0}s --collection-lag 10s --aggregation {aggregation} \
              --prometheus-service monitoring/prometheus:web --yes",
             LOOKBACK.as_secs()

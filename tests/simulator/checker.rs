@@ -273,6 +273,9 @@ impl Checker {
         if !run.baselines.contains_key(uid) {
             self.check_trial_comes_first(&pod.name);
         }
+        if !run.rolls_back {
+            self.check_usage_fits(previous, pod);
+        }
         // Restarting an unready pod costs no availability, even if its kubelet applies the patch only once it is ready.
         let was_patched_while_unready =
             previous.resized_by_kapr && !previous.restarting && self.needs_restart(&previous.status, &previous.spec);
@@ -305,6 +308,20 @@ impl Checker {
             run.resized_unready.insert(uid.to_owned());
         }
         self.check_first_resize(uid, &pod.name);
+    }
+
+    fn check_usage_fits(&mut self, previous: &Pod, pod: &Pod) {
+        let limit = memory_limit(&pod.spec);
+        let exceeds = |action: &Action| matches!(action, Action::MemoryUsage(usage) if Some(*usage) > limit);
+        if limit >= memory_limit(&previous.spec) || !self.scenario.has(exceeds) {
+            return;
+        }
+
+        if self.scenario.has_safe_defaults {
+            self.violate(Invariant::KnownHarm, format!("{} gets {}", pod.name, pod.spec));
+        } else {
+            self.cover("--force: a limit below the usage");
+        }
     }
 
     /// The first resize of a pod must not follow a detectable preemption, or exceed the step's share.

@@ -31,14 +31,15 @@ impl Invocation {
         let workload = format!("{}/web", scenario.kind.singular());
         let others = (1..FLEET_SIZE).filter(|_| scenario.in_fleet).map(|number| format!("absent{number}"));
         let (common, policy) = ("--yes -o json", policy_flags(&scenario.policy));
+        let force = if scenario.has_safe_defaults { "" } else { " --force" };
         match self {
             Self::Rollout(change) if scenario.in_fleet => {
                 let names = std::iter::once("web".to_owned()).chain(others);
                 let file = names.map(|name| recommendation(scenario.kind.name(), &name, &[change])).collect();
-                (format!("rollout -f - --parallel 1 --supersede {common}{policy}"), file)
+                (format!("rollout -f - --parallel 1 --supersede {common}{policy}{force}"), file)
             }
             Self::Rollout(change) => {
-                (format!("rollout {workload} --set {change} --supersede {common}{policy}"), String::new())
+                (format!("rollout {workload} --set {change} --supersede {common}{policy}{force}"), String::new())
             }
             Self::Control(verb) => {
                 let others = others.map(|name| format!("deployment/{name}")).collect::<Vec<_>>().join(" ");
@@ -48,7 +49,7 @@ impl Invocation {
                 let hold =
                     if hold { format!("--hold --hold-timeout {}s", HOLD_TIMEOUT.as_secs()) } else { String::new() };
                 let check = verify_startup.map(|mode| format!("--verify-startup={}", word(&json!(mode))));
-                (format!("adopt {workload} {common} {hold} {}", check.unwrap_or_default()), String::new())
+                (format!("adopt {workload} {common}{force} {hold} {}", check.unwrap_or_default()), String::new())
             }
         }
     }

@@ -65,6 +65,7 @@ impl Scenario {
             change,
             policy: policy(rng, evicts),
             in_fleet: seed.is_multiple_of(5),
+            has_safe_defaults: !seed.is_multiple_of(3),
             actions: Vec::new(),
         };
         scenario.add_initial_conditions(rng);

@@ -146,6 +146,7 @@ mod tests {
         "API fault while the workload is held",
         "probe: new pod after Persisted",
         "probe: old manifest",
+        "--force: a limit below the usage",
         "Rollout: Exit(0)",
         "Rollout: Exit(5)",
         "Rollout: Exit(143)",

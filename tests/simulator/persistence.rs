@@ -184,7 +184,16 @@ impl Checker {
         }
         // kapr does not revert a template that another client has changed since, but it has to report that.
         let is_reported = self.workload.is_rolling && result.exit_code != 0;
-        if template != run.template_before && !self.workload.is_delivered && !is_reported {
+        // An adoption also writes the values of earlier runs, and a rollback undoes only the last one.
+        let mut with_earlier_runs = run.template_before.clone();
+        if run.has_adopt_command && run.rolls_back && !run.validated_before.is_null() {
+            json_patch::merge(&mut with_earlier_runs, &run.validated_before);
+        }
+        if template != run.template_before
+            && template != with_earlier_runs
+            && !self.workload.is_delivered
+            && !is_reported
+        {
             let message =
                 format!("exit {}, template: {}", result.exit_code, difference(&run.template_before, &template));
             self.violate(Invariant::TemplateRestored, message);

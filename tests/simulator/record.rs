@@ -37,6 +37,8 @@ pub struct Run {
     foreign: BTreeSet<String>,
     /// The template's resources before this run and the runs that it superseded.
     pub template_before: Value,
+    /// The values of the earlier runs that were validated and not persisted.
+    pub validated_before: Value,
     /// The values that an admission policy was waiting to persist before this run.
     pub policy_before: Option<Value>,
     /// Pods that kapr has resized in this run.
@@ -57,6 +59,8 @@ pub struct Run {
     /// The startup check has begun to replace a pod.
     pub replaces_pod: bool,
     pub evictions: usize,
+    /// It has ended with an admission policy, even if `adopt` has reopened it since.
+    has_policy: bool,
     /// `adopt` has reopened the run.
     pub has_adopt_command: bool,
     /// It has done so only for a startup check of adopted values, and no rollback has followed. An abort keeps them.
@@ -69,13 +73,21 @@ impl Run {
     }
 
     fn start(entry: &Value, mut previous: Self, checker: &Checker) -> Self {
-        let awaits_persistence = previous.ending == "ValidatedAwaitingPersistence";
+        // A run that was only being persisted ends as validated, and the pods keep its values.
+        let has_passed = entry["keepsSuperseded"] == true && previous.step >= previous.steps.len();
+        let awaits_persistence =
+            previous.ending == "ValidatedAwaitingPersistence" || (has_passed && previous.has_policy);
         let policy_before = if awaits_persistence {
             Some(previous.target.clone())
         } else {
             previous.policy_before.filter(|_| previous.rolls_back || !previous.ended)
         };
+        let mut validated_before = previous.validated_before;
+        if previous.ending == "ValidatedWithoutPersistence" || has_passed {
+            json_patch::merge(&mut validated_before, &previous.target);
+        }
         let run = Self {
+            validated_before,
             steps: serde_json::from_value(entry["policy"]["steps"].clone()).unwrap_or_default(),
             target: entry["target"]["app"].clone(),
             template_before: checker.workload.template.clone(),
@@ -85,6 +97,9 @@ impl Run {
         };
         if entry["supersedes"].is_null() {
             return run;
+        }
+        if has_passed {
+            return Self { template_before: previous.template_before, ..run };
         }
         let cannot_start =
             |uid: &String| checker.pods.get(uid).is_some_and(|pod| !can_start(&checker.scenario, &pod.spec));
@@ -144,6 +159,7 @@ impl Run {
             "ended" => {
                 self.ended = true;
                 entry["ending"]["outcome"].as_str().unwrap_or_default().clone_into(&mut self.ending);
+                self.has_policy = self.ending == "ValidatedAwaitingPersistence";
             }
             _ => {}
         }

@@ -22,6 +22,7 @@ pub const SUPERSEDING_CHANGE: &str = "app=requests.cpu=170m";
 pub const AMPLE_NODE_CPU: usize = 16_000;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub struct Scenario {
     pub seed: u64,
     /// Minor version of Kubernetes.
@@ -42,6 +43,9 @@ pub struct Scenario {
     /// The run uses shared watches, as in a fleet.
     #[serde(default)]
     pub in_fleet: bool,
+    /// `rollout` and `adopt` have no `--force`.
+    #[serde(default)]
+    pub has_safe_defaults: bool,
     /// Any subset is a valid scenario, which shrinking relies on.
     pub actions: Vec<TimedAction>,
 }
@@ -285,6 +289,9 @@ impl fmt::Display for Scenario {
         )?;
         if self.has_persistence() {
             write!(f, " --persist {:?} --verify-startup {:?}", policy.persist, policy.verify_startup)?;
+        }
+        if !self.has_safe_defaults {
+            write!(f, " --force")?;
         }
         for timed in &self.actions {
             match timed.at {

@@ -20,9 +20,6 @@ pub(crate) const ROLLOUT: &str = "Examples:
   kubectl kapr rollout deployment/web --set app=requests.cpu=250m \\
       --steps 1,50%,100% --pause 10s
 
-  # Apply a VerticalPodAutoscaler's recommendation
-  kubectl kapr rollout deployment/web --from vpa/web --verify
-
   # From a file, in a pipeline, with one JSON event per line
   kubectl kapr rollout -f web.yaml --yes -o json";
 

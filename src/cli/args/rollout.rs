@@ -25,6 +25,8 @@ pub struct RolloutArgs {
     pub recommendation: RecommendationArgs,
     #[command(flatten)]
     pub git: GitArgs,
+    #[command(flatten)]
+    pub force: ForceArg,
     /// Take over from another process that holds the workload's lease
     #[arg(long, help_heading = "Run options")]
     pub supersede: bool,
@@ -50,6 +52,13 @@ pub struct RolloutArgs {
     /// The period of usage history to check. Only `plan --history` sets it.
     #[arg(skip)]
     pub history: Option<Duration>,
+}
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct ForceArg {
+    /// Go on despite the harm that kapr knows of now, such as a limit below the usage
+    #[arg(long, help_heading = DEFAULT_HEADING)]
+    pub force: bool,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -29,6 +29,7 @@ use crate::clock::Clock;
 use crate::cluster::client::environment as client;
 use crate::cluster::client::environment::Transport;
 use crate::core::model::failed_requests::FailureLog;
+use crate::core::preflight::request::Repetition;
 pub use crate::engine::ProcessIdentity;
 use crate::engine::query_permits;
 use crate::metrics::trust::TrustStore;
@@ -116,6 +117,7 @@ pub(crate) struct Invocation {
     pub flags: ConnectionFlags,
     /// The whole line without its secrets, if the command can be continued by repeating it.
     pub line: Option<String>,
+    pub repetition: Option<Arc<Repetition>>,
 }
 
 tokio::task_local! {

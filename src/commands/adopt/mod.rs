@@ -6,6 +6,7 @@ pub(crate) mod deploy_command;
 mod hold_progress;
 mod preflight;
 mod prompt;
+mod refusals;
 mod selection;
 mod summary;
 
@@ -28,6 +29,7 @@ use crate::cli::args::formats;
 use crate::cli::args::git::GitArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::startup_mode;
+use crate::cli::args::rollout::ForceArg;
 use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::environment::Scope;
 use crate::cli::session::{Session, shared_flags};
@@ -35,11 +37,13 @@ use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::streams::{inform, say, stderr_columns, warn};
 use crate::cli::ui::{progress, signals};
+use crate::clock::Clock as _;
 use crate::commands::adopt::deploy_command::MergeFailure;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::preflight::consent::ConsentDecision;
+use crate::core::preflight::hazards::overrides;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::Adoptable;
@@ -110,6 +114,8 @@ pub struct AdoptArgs {
     #[arg(long)]
     pub allow_unhealthy: bool,
     #[command(flatten)]
+    pub force: ForceArg,
+    #[command(flatten)]
     pub preview: PreviewArg,
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -142,6 +148,7 @@ impl AdoptArgs {
             hold_timeout: self.waits_for_manifest().then_some(self.hold_timeout),
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
+            force: self.force.force,
         }
     }
 }
@@ -354,6 +361,7 @@ async fn adopt(
     };
     let is_in_template = adoptable.is_in_template();
     let keeps_values = adoptable.keeps_values;
+    let overrides = overrides(&adoptable.hazards, session.clock.now());
     let request = RunRequest {
         revision: adoptable.validated.revision.clone(),
         workload: adoptable.workload,
@@ -368,6 +376,7 @@ async fn adopt(
             confirmed: Box::new(adoptable.validated),
             is_in_template,
             startup_gap: adoptable.startup_gap,
+            overrides,
         },
     };
     let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };

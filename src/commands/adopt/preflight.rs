@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use futures::stream::{StreamExt as _, iter};
 
 use super::after_deploy::{Expected, Role};
+use super::refusals::{self, Refused};
 use super::selection::{SelectedWorkload, Snapshot, warn_left_out, warn_still_held};
 use super::{AdoptArgs, AdoptTarget, PREFLIGHT_CONCURRENCY, label};
 use crate::cli::session::Session;
@@ -196,6 +197,9 @@ pub(super) async fn check_all<'a>(
     how: Selected,
 ) -> CommandResult<Checked<'a>> {
     let preflight = &AdoptionPreflight::new(args.options(), how);
+    for SelectedWorkload { session, reference, .. } in &selected {
+        session.expect_histories([reference]);
+    }
     let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
         let result = Box::pin(check_one(args, session, &snapshot, &reference, preflight)).await;
         if result.is_err()
@@ -209,9 +213,14 @@ pub(super) async fn check_all<'a>(
                 if args.selection.is_listed()
                     && !args.selection.is_git()
                     && reference.kind.is_argo_rollout()
-                    && !matches!(error, PreflightError::NotAdmitted { .. }) =>
+                    && !matches!(error, PreflightError::NotAdmitted { .. } | PreflightError::Hazard { .. }) =>
             {
                 AdoptionCheck::LeftOut { reason: Some(Hint::from(&error)), lacks_values: true }
+            }
+            Err(PreflightFailure::Refused(PreflightError::Hazard { workload, refusal }))
+                if refusal.forced.is_some() =>
+            {
+                return Ok(Err(Refused { session, workload, refusal: *refusal }));
             }
             Err(error) if args.contexts_arg.is_set() || args.selection.shows_namespaces() => {
                 let label = label(args, session, &reference);
@@ -220,13 +229,20 @@ pub(super) async fn check_all<'a>(
             result => result?,
         };
         let ignore_rule = Box::pin(check_owner(args, &snapshot, &checked)).await?;
-        Ok(CheckedWorkload { session, reference, check: checked, ignore_rule })
+        Ok(Ok(CheckedWorkload { session, reference, check: checked, ignore_rule }))
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();
-    while let Some(workload) = checks.next().await.transpose()? {
+    let mut refused = Vec::new();
+    while let Some(result) = checks.next().await.transpose()? {
         progress::advance();
-        checked.take(args, workload)?;
+        match result {
+            Ok(workload) => checked.take(args, workload)?,
+            Err(workload) => refused.push(workload),
+        }
+    }
+    if let Some(error) = refusals::error(args, &refused) {
+        return Err(error);
     }
     say(std::mem::take(&mut checked.warnings));
     Ok(checked)

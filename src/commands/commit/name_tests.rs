@@ -102,7 +102,7 @@ proptest! {
 
     #[test]
     fn a_job_has_the_reason(reason in any_name()) {
-        let job = FleetJob { name: "resize", namespace: "shop", image: "kapr", parallel: 1, max_failed: 0, reason: Some(&reason), known_rollback: jiff::Timestamp::UNIX_EPOCH, recommendations: vec![json!({})] };
+        let job = FleetJob { name: "resize", namespace: "shop", image: "kapr", parallel: 1, max_failed: 0, reason: Some(&reason), force: false, known_rollback: jiff::Timestamp::UNIX_EPOCH, recommendations: vec![json!({})] };
         let documents = json_documents(&job.yaml());
         let arguments = &documents.last().unwrap()["spec"]["template"]["spec"]["containers"][0]["args"];
         let last = arguments.as_array().unwrap().last().and_then(Value::as_str).unwrap();

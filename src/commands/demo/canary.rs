@@ -25,27 +25,28 @@ pub(super) async fn run(script: &Script, output: &OutputFlags) -> CommandResult 
     let cluster = DemoCluster::for_script(script, Scenario::Canary).await?;
     let clusters = Clusters::single(cluster.session(output).await?);
 
-    introduce(script.intro, script.set_value);
+    introduce(script.intro, script.set_value, script.extra_flags);
     cluster.wait_for_baseline(LOOKBACK + COLLECTION_LAG).await;
     let exit = roll_out(script, script.set_value, &clusters).await?;
     if exit != script.expected_exit {
         return finish_demo("rollout", "The limit was not rolled back.", exit, script.expected_exit);
     }
 
-    introduce(GOOD_INTRO, GOOD_VALUE);
+    introduce(GOOD_INTRO, GOOD_VALUE, " --analyze auto");
     let exit = roll_out(script, GOOD_VALUE, &clusters).await?;
     finish_demo("rollout", EPILOGUE, exit, Exit::Done)
 }
 
-fn introduce(intro: &str, values: &str) {
+fn introduce(intro: &str, values: &str, flags: &str) {
     let command = format!("kubectl kapr rollout deployment/web -n shop --set {values} \\");
-    let text = format!("\n{intro}\n\n    {command}\n        --steps {STEPS} --analyze auto\n\n");
+    let text = format!("\n{intro}\n\n    {command}\n        --steps {STEPS}{flags}\n\n");
     write_stderr(&Shell::NATIVE.continue_lines(&text));
 }
 
 async fn roll_out(script: &Script, values: &str, clusters: &Clusters) -> CommandResult {
     let mut args = rollout_args(script, Scenario::Canary);
     args.recommendation.source.set = vec![values.to_owned()];
+    args.force.force = values != GOOD_VALUE;
 
     let policy = &mut args.recommendation.policy;
     policy.steps = STEPS.parse().ok();

@@ -21,7 +21,7 @@ use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::global::{KubeFlags, OutputFlags};
 use crate::cli::args::policy::PolicyFlags;
 use crate::cli::args::recommendation::{RecommendationArgs, SourceArgs};
-use crate::cli::args::rollout::RolloutArgs;
+use crate::cli::args::rollout::{ForceArg, RolloutArgs};
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
@@ -129,7 +129,8 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
         ..SourceArgs::default()
     };
     let recommendation = RecommendationArgs { source, policy };
-    RolloutArgs { recommendation, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
+    let force = ForceArg { force: scenario.forces() };
+    RolloutArgs { recommendation, force, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
 }
 
 /// Rolls out the recommendations in `file` as a fleet.

@@ -72,6 +72,11 @@ impl Scenario {
         matches!(self, Self::Canary | Self::Throttled | Self::NoData)
     }
 
+    /// Whether its limit is below the usage, which kapr refuses without `--force`.
+    pub(crate) const fn forces(self) -> bool {
+        matches!(self, Self::Canary | Self::Throttled)
+    }
+
     /// `None` for scenarios that have their own module.
     pub(crate) fn script(self) -> Option<Script> {
         let defaults = Script {
@@ -176,7 +181,8 @@ impl Scenario {
             };
         }
         let throttled = Script {
-            intro: "The 11 pods use 200m of CPU each. A recommender suggests a limit of 120m, which is too low.",
+            intro: "The 11 pods use 200m of CPU each. kapr would refuse a limit of 120m, so force it to see the canary.",
+            extra_flags: " --force --analyze auto",
             set_value: "app=limits.cpu=120m",
             expected_exit: Exit::RolledBack,
             epilogue: "The throttling was higher than allowed, and far above that of the others, \
@@ -188,7 +194,8 @@ impl Scenario {
         }
 
         Script {
-            intro: "The 11 pods use 280m of CPU each, with a limit of 400m. First, try a limit that is far too low.",
+            intro: "The 11 pods use 280m of CPU each, with a limit of 400m. kapr would refuse a limit of 100m. \
+                    Force it, to see what the canary does with harm that nobody has foreseen.",
             set_value: "app=limits.cpu=100m",
             annotations: "{sandbox.kapr.dev/cpu-demand: 280m, sandbox.kapr.dev/request-rate: '100', sandbox.kapr.dev/metrics-lag: 1s}",
             ..throttled

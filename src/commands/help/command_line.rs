@@ -124,7 +124,7 @@ fn printable_deploy_command(words: Vec<String>) -> Vec<String> {
     if is_known && words.iter().all(is_plain) { words } else { vec!["COMMAND".to_owned()] }
 }
 
-fn printable(argument: &Arg, value: &str) -> String {
+pub(super) fn printable(argument: &Arg, value: &str) -> String {
     let has_credentials = without_credentials(value) != value;
     let is_secret = match argument.get_long() {
         Some("token" | "prometheus-header" | "prometheus-token-command") => true,

@@ -6,6 +6,7 @@ mod groups;
 pub(crate) mod options;
 mod pod_hints;
 pub mod reference;
+pub(crate) mod repetition;
 mod short;
 pub(crate) mod suggestions;
 

@@ -10,6 +10,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
+use crate::core::preflight::request::Request;
 use crate::core::record::run::policy::Policy;
 use crate::core::status::Status;
 use crate::core::status::next_step::NextStep;
@@ -97,6 +98,7 @@ pub(super) async fn check_raise(session: &Session, status: &mut Status) -> Comma
         has_explicit_pace: false,
         origin: "--set".to_owned(),
         branch: None,
+        request: Request::default(),
     };
     let snapshot = session.read_only_snapshot();
     let report = Box::pin(snapshot.preflight().check(&spec, PreflightDepth::Client)).await;

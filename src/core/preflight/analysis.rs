@@ -13,7 +13,7 @@ use crate::core::analysis::usage::UsageRisk;
 use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::ConflictingController;
-use crate::core::record::journal::Reference;
+use crate::core::record::journal::{Nature, Reference};
 use crate::core::record::run::pause::Pause;
 use crate::core::record::run::policy::Policy;
 use crate::core::record::standing::lowered;
@@ -115,12 +115,17 @@ impl PreflightReport {
     }
 
     /// The requests and limits that the run lowers on any pod, from its current values or from the last that were
-    /// validated or deployed.
+    /// validated or deployed. An increase has none, unless the user has named an analysis.
     pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
+        if self.safety.nature == Nature::Increase && !spec.policy.analysis.is_enabled() {
+            return BTreeSet::new();
+        }
+
         let mut values = self.trace(spec).values;
         values.extend(self.current_values());
-        let by_hand = self.safety.by_hand.cuts.settings().map(|cut| cut.slot.key);
-        by_hand.chain(lowered_from(&values, spec)).collect()
+        let taken_back = self.safety.taken_back.lowered();
+        let others = self.safety.by_hand.cuts.settings().chain(taken_back.settings()).map(|cut| cut.slot.key);
+        others.chain(lowered_from(&values, spec)).collect()
     }
 
     /// Whether the run lowers a value that a pod has now.
@@ -189,7 +194,8 @@ impl PreflightReport {
     /// Whether `--verify` asks for a trial pod. The warning also covers a limit that is only below the one with which the
     /// pods started.
     pub(crate) fn needs_trial(&self, spec: &RunSpec) -> bool {
-        self.lowered_values(spec).iter().any(|key| key.is_limit()) || self.safety.startup_warning.is_some()
+        let is_untested = self.safety.startup_warning.is_some() && self.safety.nature != Nature::Increase;
+        is_untested || self.lowered_values(spec).iter().any(|key| key.is_limit())
     }
 
     /// The analysis of a new run, before Prometheus is asked. An urgent run has no time for that of `--verify`.

@@ -42,6 +42,8 @@ pub(crate) struct EligibilityContext<'a> {
     pub pod_level: Resources,
     pub conflicting_controllers: &'a [ConflictingController],
     pub unwell_pods: UnwellPods,
+    /// The run changes more than raising limits on some pod, so it cannot go on under a VPA on any.
+    pub competes_with_vpa: bool,
 }
 
 impl<'a> EligibilityContext<'a> {
@@ -49,6 +51,7 @@ impl<'a> EligibilityContext<'a> {
     pub(crate) fn of(workload: &'a WorkloadView, policy: &Policy, unwell_pods: UnwellPods, server_minor: u32) -> Self {
         Self {
             unwell_pods,
+            competes_with_vpa: false,
             server_minor,
             only_current: policy.only_current,
             current_template: workload.current_template(),
@@ -112,6 +115,7 @@ pub(crate) fn check_eligibility(
     context: &EligibilityContext<'_>,
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
+    check_vpas(pod, target, context)?;
     let may_be_unwell = may_help(pod, target, context.unwell_pods);
     let changes = target.iter().map(|(name, values)| container_change(pod, name, values, may_be_unwell));
     let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
@@ -164,7 +168,7 @@ fn addresses_oom_loop(view: &ContainerView, target: &Resources) -> bool {
     pod_health::is_oom_looping(view) && raises_memory_limit(&view.desired, target)
 }
 
-/// Checks that do not depend on the target: pod state and conflicting controllers.
+/// The checks of pod state, which do not depend on the target.
 fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
     if let Some(reason) = pod.unresizable {
         return Err(match reason {
@@ -195,8 +199,25 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
     if context.only_current && context.current_template.hash.is_none() && pod.template_hash.is_some() {
         return Err(IneligibleReason::TemplateUnknown);
     }
+    Ok(())
+}
+
+/// Whether the target has a limit, and changes nothing on the pod but to raise limits.
+pub(super) fn only_raises_limits(pod: &PodView, target: &ContainerResources) -> bool {
+    let current = [pod.desired_of(target.keys())];
+    let raises_request = raised(target, &current).settings().any(|value| !value.slot.key.is_limit());
+    target.settings().any(|value| value.slot.key.is_limit()) && !raises_request && lowered(target, &current).is_empty()
+}
+
+/// A VPA acts only on requests that are out of range, so it leaves a higher limit alone.
+fn check_vpas(
+    pod: &PodView,
+    target: &ContainerResources,
+    context: &EligibilityContext<'_>,
+) -> Result<(), IneligibleReason> {
+    let competes = || context.competes_with_vpa || !only_raises_limits(pod, target);
     context.conflicting_controllers.iter().try_for_each(|controller| match controller {
-        ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) => {
+        ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) && competes() => {
             Err(IneligibleReason::ManagedByVpa { name: name.clone(), mode: mode.clone() })
         }
         ConflictingController::Vpa { .. } | ConflictingController::Hpa(_) | ConflictingController::Owner(_) => Ok(()),
@@ -343,6 +364,9 @@ fn pod_warnings(
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
                 warnings.push(PodWarning::VpaInitial { name: name.clone() });
+            }
+            ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) => {
+                warnings.push(PodWarning::VpaActive { name: name.clone(), mode: mode.clone() });
             }
             ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => {}
         }

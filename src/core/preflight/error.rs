@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
-use super::hazards::{Evidence, Hazard};
+use super::hazards::Refusal;
 use super::next_pod::AdmissionObjection;
 use super::reversibility::IrreversibleChange;
 use crate::core::model::pod::ineligible::IneligibleReason;
@@ -54,7 +54,7 @@ pub enum PreflightError {
     /// A container would restart, and a PodDisruptionBudget never allows that. `reason` also stops an active run.
     RestartBlocked { pod: Box<str>, reason: String },
     /// A decrease is too dangerous.
-    Hazard { workload: WorkloadRef, hazard: Box<Hazard> },
+    Hazard { workload: WorkloadRef, refusal: Box<Refusal> },
     /// `--require-history` found usage above the memory limit, or too little data.
     HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
     /// The feature `needed_by` requires Prometheus, but none is configured, and `reason` says why discovery chose none.
@@ -170,14 +170,19 @@ pub enum StartupCheckError {
 }
 
 impl PreflightError {
-    pub(crate) fn of_hazard(workload: &WorkloadRef, hazard: &Hazard) -> Self {
-        Self::Hazard { workload: workload.clone(), hazard: Box::new(hazard.clone()) }
+    /// The user's command with `--force`, if that is all it takes to go on.
+    pub(crate) fn forced(&self) -> Option<&Suggestion> {
+        if let Self::Hazard { refusal, .. } = self {
+            refusal.forced.as_ref().filter(|_| !refusal.is_denial())
+        } else {
+            None
+        }
     }
 
     /// Whether the record or the branch refuses the values, which says nothing about other workloads.
     pub(crate) fn is_denial(&self) -> bool {
         matches!(self, Self::Denied { .. } | Self::Branch { .. })
-            || matches!(self, Self::Hazard { hazard, .. } if matches!(hazard.evidence, Evidence::Failed { .. }))
+            || matches!(self, Self::Hazard { refusal, .. } if refusal.is_denial())
     }
 
     /// Whether only new pods can get the values, as with those of `recommend --all-values`.

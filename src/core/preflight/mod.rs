@@ -15,6 +15,7 @@ pub(crate) mod hand_resize;
 pub(crate) mod hazards;
 pub(crate) mod in_place;
 pub(crate) mod limit_range;
+mod nature;
 pub(crate) mod next_pod;
 
 pub(crate) mod oom_raise;
@@ -22,6 +23,7 @@ pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
 pub(crate) mod refusals;
+pub mod request;
 mod rescue;
 mod restoration;
 pub(crate) mod reversibility;
@@ -31,6 +33,7 @@ pub(crate) mod safety;
 mod selection;
 pub(crate) mod start_decision;
 pub(crate) mod startup;
+pub(crate) mod taken_back;
 pub(crate) mod throttle_raise;
 mod usage;
 pub(crate) mod warnings;
@@ -48,6 +51,7 @@ use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::next_pod::NextPod;
 use self::plan::Plan;
 use self::refusals::{persist_error, plan_error, stale_template_error};
+use self::request::Request;
 use self::safety::{SafetyChecks, added_check, needs_startup_check};
 pub use self::start_decision::first_entries;
 use self::start_decision::{StartDecision, decide_start, denied_error};
@@ -77,6 +81,7 @@ pub struct RunSpec {
     pub origin: String,
     /// With `--from git`, what the recommendation was derived from.
     pub branch: Option<Arc<BranchValues>>,
+    pub request: Request,
 }
 
 /// The preflight's findings. Fields that this run does not need are empty.
@@ -95,6 +100,8 @@ pub struct PreflightReport {
     pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
     /// What makes the run's decreases dangerous.
     pub hazards: Vec<hazards::Hazard>,
+    /// The containers that exceed their new memory limit only by page cache.
+    pub page_cache: BTreeSet<String>,
     /// Today's amounts, which a new run records.
     pub confirmed: Confirmed,
     /// Set if no node can hold one more pod after the run.
@@ -289,7 +296,7 @@ impl PreflightReport {
             .into_iter()
             .chain(argo::update_in_progress(reference, &self.plan))
             .chain(argo::unsupported_persistence(reference, spec.policy.persist))
-            .chain(self.hazard_errors(spec))
+            .chain(self.hazard_error(spec))
             .chain(self.history_errors(spec))
             .collect()
     }
@@ -368,7 +375,8 @@ impl PreflightReport {
         }
     }
 
-    /// The run's first entry. [`first_entries`] sets `run` and `supersedes`, which are only known under the lease.
+    /// The run's first entry. [`first_entries`] sets its number and what it supersedes, which are only known under the
+    /// lease.
     pub(crate) fn run_started_entry(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
         let mut template = self.workload.template.clone();
         template.retain(|name, _| spec.recommendation.containers().contains_key(name));
@@ -399,6 +407,8 @@ impl PreflightReport {
             unwell_pods: self.plan.unwell_pods,
             limits_fit_usage: self.limits_fit_usage(spec),
             confirmed: Some(self.confirmed.clone()),
+            judgement: self.judgement(),
+            keeps_superseded: false,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
             contested_nodes: BTreeSet::new(),

@@ -4,10 +4,9 @@
 //!
 //! These findings, among others, appear as warnings, in the prompt or on stderr:
 //!
-//! - a lowered request or limit below what a pod uses now, by the metrics API or by Prometheus;
+//! - a lowered request below what a pod uses now, by the metrics API or by Prometheus;
 //! - resizes that would be Deferred (`too full`) or Infeasible (`too large`);
-//! - a memory limit below 1.25 times the heap, or at or below a denied limit or the size of memory-backed `emptyDir`
-//!   volumes;
+//! - a memory limit below 1.25 times the heap, or at or below the size of memory-backed `emptyDir` volumes;
 //! - container restarts, an unknown heap or owner, or an affected autoscaler;
 //! - a `ResourceQuota` that has room for a surge pod today, but not afterwards for one with the new values;
 //! - no capacity for one more pod afterwards. This honors cordons, taints and `nodeSelector`, but not affinity. It is
@@ -26,7 +25,7 @@ use crate::core::model::pod::{ContainerView, PodUid, PodView, pod_level};
 use crate::core::model::recommendation::stable_hash;
 use crate::core::model::recommendation::steps::Share;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::record::journal::UnwellPods;
 use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
@@ -85,7 +84,12 @@ pub fn plan<'a>(
 ) -> Plan {
     let pods = pods.into_iter().collect::<Vec<_>>();
     let unwell_pods = UnwellPods::of(&pods, target, policy);
-    let context = eligibility::EligibilityContext::of(workload, policy, unwell_pods, server_minor);
+    let has_vpa = workload.conflicting_controllers.iter().any(|one| matches!(one, ConflictingController::Vpa { .. }));
+    let context = eligibility::EligibilityContext {
+        competes_with_vpa: has_vpa
+            && !pods.iter().all(|pod| !pod.is_live() || eligibility::only_raises_limits(pod, target)),
+        ..eligibility::EligibilityContext::of(workload, policy, unwell_pods, server_minor)
+    };
     let mut eligible = Vec::new();
     let mut ineligible = Vec::new();
     let mut interner = ResourcesInterner::default();

@@ -28,7 +28,8 @@ impl Rescue {
 
         let target = spec.recommendation.containers();
         let mut befores = replicas.iter().map(|pod| pod.accepted_of(target.keys())).collect::<BTreeSet<_>>();
-        // A rollback returns to the baselines of a superseded run, which may be higher.
+        let lowers = !lowered(target, &befores).is_empty() || !spec.takes_back(record, replicas).lowered().is_empty();
+        // A superseded run may have raised the limit of all pods already.
         befores.extend(record.active().into_iter().flat_map(Run::distinct_baselines));
         // A run that only persists the values of a rescue is one too.
         let repeated = record.validated().filter(|run| run.revision == spec.revision());
@@ -37,7 +38,7 @@ impl Rescue {
         let limits = raises.settings().filter(|raise| raise.slot.key == ResourceKey::LimitsMemory);
         let containers =
             limits.map(|raise| raise.slot.container).chain(rescued_before.unwrap_or_default()).collect::<BTreeSet<_>>();
-        if containers.is_empty() || !lowered(target, &befores).is_empty() {
+        if containers.is_empty() || lowers {
             return None;
         }
 

@@ -1,11 +1,14 @@
 //! The hazards of the run that `plan` shows and `rollout` starts or resumes.
 
 use super::error::PreflightError;
-use super::hazards::{Evidence, Facts, Hazard, Readings, Response, Seen, Write, WritePath, confirm, hazards};
+use super::hazards::{
+    Evidence, Excuse, Facts, Hazard, Readings, Refusal, Response, Seen, Write, WritePath, confirm, hazards, overrides,
+};
 use super::start_decision::StartDecision;
 use super::{PreflightReport, RunSpec};
 use crate::core::model::pod::PodView;
-use crate::core::record::journal::{Confirmed, Run};
+use crate::core::model::resources::ContainerResources;
+use crate::core::record::journal::{Confirmed, Judgement, Nature, Run};
 
 impl PreflightReport {
     /// What the run writes. A value that another client has lowered counts as lowered in place.
@@ -14,13 +17,28 @@ impl PreflightReport {
             return Write::of_steps(run, replicas);
         }
 
-        let template = (!spec.policy.persist.is_none()).then(|| self.workload.template.clone());
-        let mut write = Write::new(spec.recommendation.containers(), replicas.iter().copied(), template.as_slice());
+        let mut others = Vec::from_iter((!spec.policy.persist.is_none()).then(|| self.workload.template.clone()));
+        // Its steps are compared with the baselines that it inherits.
+        let superseded = self.record.unpassed().filter(|_| self.safety.nature == Nature::Decrease);
+        others.extend(superseded.into_iter().flat_map(Run::distinct_baselines));
+
+        let taken_back = &self.safety.taken_back;
+        let values = taken_back.with(spec.recommendation.containers());
+        let mut write = Write {
+            taken_back: taken_back.values.clone(),
+            is_by_selector: spec.request.is_by_selector,
+            ..Write::new(&values, replicas.iter().copied(), &others)
+        };
         for cut in self.safety.by_hand.cuts.settings() {
             write.lowered.set(cut.clone());
             write.lowered_in_place.set(cut);
         }
         write
+    }
+
+    /// Whether known harm would stop the run, so that its preflight must look for it.
+    pub(crate) fn is_judged(&self, spec: &RunSpec) -> bool {
+        self.safety.nature == Nature::Decrease && self.has_work(spec)
     }
 
     /// Completes `confirmed`, which has the heaps.
@@ -38,35 +56,63 @@ impl PreflightReport {
 
         let of_takeover = matches!(decision, StartDecision::Supersede(_)).then(|| Seen::of(self.confirmed.clone()));
         let seen = resumed.map(Seen::at_confirmation).or(of_takeover);
+        let write = self.write(spec, replicas);
         let facts = Facts {
             workload: &self.workload,
             pods: replicas,
             runs: &self.record.summaries(self.at),
             denied: &self.record.compacted.denied,
             seen: seen.as_ref(),
-            rechecked: &self.safety.unhealthy,
+            // The recheck stops no resize of the other pods.
+            rechecked: if write.lowered_in_place.is_empty() { &self.safety.unhealthy } else { &[] },
             readings,
             now: self.at,
         };
-        let mut found = hazards(&self.write(spec, replicas), &facts);
+        let mut found = hazards(&write, &facts);
+        for hazard in found.iter_mut().filter(|_| resumed.is_none()) {
+            self.excuse_at_start(hazard, spec, &write.lowered_in_place);
+        }
 
         // The denial of this very revision is an error of its own, and so is the gate's refusal of a branch.
         if matches!(decision, StartDecision::Denied(_)) || self.safety.branch_refusal.is_some() {
             found.retain(|hazard| !matches!(hazard.evidence, Evidence::Failed { .. }));
         }
         self.hazards = found;
+
+        let cached = write.lowered_memory_limits();
+        let cached = cached.settings().filter(|limit| readings.exceed_by_page_cache(limit));
+        self.page_cache = cached.map(|limit| limit.slot.container).collect();
+    }
+
+    /// What was overridden for the values that the pods have still holds when a run persists them, but not for a new resize.
+    fn excuse_at_start(&self, hazard: &mut Hazard, spec: &RunSpec, resized: &ContainerResources) {
+        if self.safety.nature != Nature::Decrease {
+            hazard.excuse = Some(Excuse::Exempt);
+        } else if resized.has(&hazard.value)
+            || self.record.unpassed().is_some()
+            || hazard.excuse == Some(Excuse::Exempt)
+        {
+            hazard.excuse = None;
+        }
+
+        if spec.request.force && hazard.response(WritePath::Start) == Response::Refuse {
+            hazard.force();
+        }
+    }
+
+    pub(crate) fn judgement(&self) -> Judgement {
+        let overrides = overrides(&self.hazards, self.at);
+        Judgement { nature: self.safety.nature, overrides, page_cache: self.page_cache.clone() }
     }
 
     pub(crate) fn write_path(&self, spec: &RunSpec) -> WritePath {
         if self.is_resumed(spec) { WritePath::Continue } else { WritePath::Start }
     }
 
-    pub(super) fn hazard_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
-        let path = self.write_path(spec);
-        let mut refused =
-            self.hazards.iter().filter(|hazard| hazard.response(path) == Response::Refuse).collect::<Vec<_>>();
-        refused.dedup_by_key(|hazard| hazard.to_string());
-        refused.into_iter().map(|hazard| PreflightError::of_hazard(&self.workload.reference, hazard)).collect()
+    pub(super) fn hazard_error(&self, spec: &RunSpec) -> Option<PreflightError> {
+        let mut refusal = Refusal::of(&self.hazards, self.write_path(spec))?;
+        refusal.forced = spec.forced(!refusal.caps_cpu()).filter(|_| refusal.can_be_forced());
+        Some(PreflightError::Hazard { workload: self.workload.reference.clone(), refusal: Box::new(refusal) })
     }
 
     /// Those that refuse nothing.

@@ -12,9 +12,10 @@ use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::preflight::hand_resize::HandResize;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::preflight::startup::StartupWarning;
+use crate::core::preflight::taken_back::TakenBack;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
-use crate::core::record::journal::{Record, Rescue, Run};
+use crate::core::record::journal::{Nature, Record, Rescue, Run};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::policy::Policy;
@@ -48,6 +49,8 @@ pub struct SafetyChecks {
     /// The pods have recommended values that the template lacks, and that no run has validated.
     pub needs_validation: bool,
     pub by_hand: HandResize,
+    pub taken_back: TakenBack,
+    pub nature: Nature,
     /// See [`RunSpec::only_restores`].
     pub is_restoration: bool,
     /// The spec of every pod has the recommended values, eligible or not.

@@ -46,7 +46,9 @@ pub fn first_entries(
         StartDecision::Supersede(run) => Some(run.started.run),
         StartDecision::Start => None,
     };
-    Ok(vec![Entry::RunStarted(Box::new(RunStarted { run: record.next_run_number(), supersedes, ..start.clone() }))])
+    let keeps_superseded = supersedes.is_some() && record.unpassed().is_none();
+    let started = RunStarted { run: record.next_run_number(), supersedes, keeps_superseded, ..start.clone() };
+    Ok(vec![Entry::RunStarted(Box::new(started))])
 }
 
 pub(super) fn denied_error(

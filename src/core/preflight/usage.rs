@@ -1,4 +1,4 @@
-//! What the current usage says about a cut. It refuses nothing.
+//! The current usage as a plan shows it. `hazards` says what it refuses.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,8 @@ impl PreflightReport {
     /// For the values that are too low although the run does not lower them. The others are hazards.
     pub(super) fn usage_above_other_values(&self, spec: &RunSpec) -> Vec<String> {
         let values = spec.recommendation.containers().settings();
-        let others = values.filter(|value| !self.hazards.iter().any(|hazard| hazard.is_usage_above(value)));
+        let is_hazard = |value: &Setting| self.hazards.iter().any(|one| one.value == *value && one.is_about_usage());
+        let others = values.filter(|value| !is_hazard(value));
         others.filter_map(|value| self.usage.excess(&value)).collect()
     }
 

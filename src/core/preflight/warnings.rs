@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::capacity::node_autoscaler::NodeAutoscaler;
-use super::hazards::{self, Evidence};
+use super::hazards;
+use super::recommender::with_injected;
 use super::{PreflightReport, RunSpec, recommender, runtime};
+use crate::core::model::pod::PodView;
 use crate::core::model::suggestion::Hint;
+use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
+use crate::core::record::journal::Harm;
 use crate::core::record::persist;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,9 +82,10 @@ impl PreflightReport {
             warnings.add(self.preemption().map(|victims| victims.message(&workload.reference)));
         }
         warnings.add(unknown_owner_warning(workload).filter(|_| is_new_run));
+        warnings.add(self.record.active().and_then(|run| self.safety.taken_back.warning(run.started.run)));
         let path = self.write_path(spec);
         let (of_usage, others): (Vec<_>, Vec<_>) =
-            self.tolerated_hazards(spec).partition(|hazard| matches!(hazard.evidence, Evidence::Usage(_)));
+            self.tolerated_hazards(spec).partition(|hazard| hazard.is_about_usage());
         warnings.add(hazards::warnings(others, path));
         warnings.add(runtime::heap_side_effects(&self.heap_checks));
         warnings.add(self.oversized_volumes.iter().map(ToString::to_string));
@@ -109,6 +114,22 @@ impl PreflightReport {
             warnings.add(persist::notes::notes(&self.record, workload, target, mode));
             warnings.add(self.detected_autoscaler().and_then(|autoscaler| autoscaler.warning(workload, target, mode)));
         }
+    }
+
+    /// The team's keys that have no effect, and those that `spec` disregards without a hazard.
+    pub(crate) fn annotation_warnings(
+        &self,
+        annotations: &TeamAnnotations,
+        spec: &RunSpec,
+        pods: &[PodView],
+    ) -> Vec<String> {
+        let containers = with_injected(&self.workload.template, pods.iter().filter(|pod| self.workload.owns(pod)));
+        let is_ignored = self.hazards.iter().any(|hazard| hazard.harm() == Some(Harm::Ignored));
+        let annotations = if is_ignored { annotations.without_ignore() } else { annotations.clone() };
+
+        let mut disregarded = annotations.disregarded_by(&containers, spec.recommendation.containers());
+        disregarded.retain(|warning| self.hazards.iter().all(|hazard| hazard.to_string() != *warning));
+        [annotations.warnings(), disregarded].concat()
     }
 
     /// The autoscaler of the workload's nodes, or else of the cluster.

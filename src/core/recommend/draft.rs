@@ -22,7 +22,7 @@ use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::team_settings::{Minimums, TeamSettings};
 use crate::core::model::workload::WorkloadKind;
 use crate::core::model::workload::hpa::Hpa;
-use crate::core::preflight::hazards::highest_killed_limit;
+use crate::core::preflight::hazards::{Past, highest_killed_limit, suspected_amounts};
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
@@ -41,6 +41,7 @@ const PODS_PER_UNMEASURED_POD: usize = 20;
 struct Context {
     span: Duration,
     holds: Vec<HeldValue>,
+    denied: Vec<(Setting, u32)>,
     before_increases: ContainerResources,
     last_raised: Vec<Slot>,
     unused_reason: Option<&'static str>,
@@ -221,7 +222,9 @@ impl Candidate {
         let Some(workload) = self.workload() else { return context };
 
         let timelines = Standing::of(constraints.record, Some(workload), self.pods.iter()).timelines;
+        let past = Past { runs: &constraints.record.all_runs(), template: &workload.template };
         Context {
+            denied: suspected_amounts(constraints.record.compacted.denied.values(), past),
             holds: past_runs::holds(&timelines, &workload.reference, constraints.now),
             before_increases: past_runs::before_recent_increases(&timelines, constraints.now),
             last_raised: past_runs::last_raised(&timelines),
@@ -281,6 +284,7 @@ impl Candidate {
             holds: context.holds.iter().filter(|hold| hold.slot.container == name).cloned().collect(),
             regressed: constraints.regressed.iter().filter(|value| value.cut.slot.container == name).collect(),
             unused: if self.is_named { None } else { context.unused_reason.map(|reason| Unused { reason, released }) },
+            denied: context.denied.iter().filter(|(value, _)| value.slot.container == name).cloned().collect(),
             denied_limit: highest_killed_limit(constraints.record.compacted.denied.values(), name),
             is_memory_limit_fixed: self.resizable().is_some()
                 && forbids_memory_limit_decrease(constraints.server_minor)

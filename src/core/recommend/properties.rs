@@ -5,12 +5,17 @@ use proptest::prelude::*;
 use super::proposal::MIB;
 use super::tests::{Fixture, SPAN};
 use super::{Capacity, ContainerRecommendation, Margins, Options, Rule};
-use crate::core::analysis::usage::UsageSummary;
+use crate::core::analysis::usage::{Extremes, UsageSummary};
 use crate::core::model::pod::ContainerRole;
 use crate::core::model::pod::ineligible::PodWarning;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::quantity::{Bytes, Millicores};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting, Slot};
 use crate::core::model::workload::hpa::{AverageValueTarget, Hpa};
+use crate::core::preflight::RunSpec;
+use crate::core::preflight::hazards::Readings;
 use crate::core::preflight::limit_range::LimitRange;
+use crate::core::record::journal::Nature;
+use crate::core::record::run::cause::Cause;
 use crate::core::testing::{self, parse_resources};
 
 /// Measured memory is rarely a whole number of Mi, so generated usage is this many bytes less.
@@ -135,6 +140,55 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
     )
 }
 
+/// The facts of a rollout, as far as they follow from those of the recommendation. The pods are at their peak.
+fn readings_of(fixture: &Fixture, spec: &RunSpec) -> Readings {
+    let mut readings = Readings { heaps: fixture.preflight(spec).heap_checks, ..Readings::default() };
+    readings.annotations = Some(fixture.candidate.annotations.clone());
+    for (name, usage) in &fixture.usage {
+        let now = Amounts { cpu: usage.cpu_peak.map(Millicores::new), memory: usage.memory_peak.map(Bytes::new) };
+        readings.usage.add(name, "web-0", now);
+
+        let working_sets = usage.memory_peak.map(|peak| ("web-0".into(), peak)).into_iter().collect();
+        readings
+            .history
+            .insert(name.clone(), Extremes { working_sets, killed_limit: usage.oom_limit, ..Extremes::default() });
+    }
+
+    let utilization = |key: ResourceKey| {
+        let total = |usage: &UsageSummary| if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak };
+        let containers = fixture.candidate.pods.iter().flat_map(|pod| pod.containers.values());
+        let requested = containers.map(|view| view.desired.get(key)).sum::<Option<u64>>()?;
+        Some(fixture.usage.values().filter_map(total).sum::<u64>() * 100 / requested)
+    };
+    for mut hpa in fixture.candidate.hpas().cloned() {
+        hpa.replicas = 2;
+        hpa.targets.iter_mut().for_each(|target| target.current_percent = utilization(target.key));
+        readings.hpas.push(hpa);
+    }
+    readings
+}
+
+/// The pods are alike, and a run may have been denied for a crash at one value.
+fn fixture_with_a_past() -> impl Strategy<Value = Fixture> {
+    let denied = proptest::option::of((proptest::sample::select(ResourceKey::ALL.to_vec()), amount()));
+    (any_fixture(), denied).prop_map(|(mut fixture, denied)| {
+        fixture.candidate.pods[1].containers = fixture.candidate.pods[0].containers.clone();
+        if let Some((key, amount)) = denied {
+            let slot = Slot { container: "app".to_owned(), key };
+            let amount = if key.is_cpu() { amount } else { amount * MIB };
+            fixture.deny(&"c".repeat(64), [Setting { slot, amount }].into_iter().collect());
+            let crash = Cause::Unhealthy {
+                pod: "web-0".into(),
+                container: "app".into(),
+                message: "exited".into(),
+                oom_killed: false,
+            };
+            fixture.record.compacted.denied.get_mut(&"c".repeat(64)).unwrap().cause = crash;
+        }
+        fixture
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases * 2000 / 256))]
 
@@ -151,6 +205,17 @@ proptest! {
             let mut warnings = report.plan.eligible().flat_map(|(_, eligible)| &eligible.warnings);
             prop_assert!(warnings.all(|warning| matches!(warning, PodWarning::Hpa { .. } | PodWarning::HpaUnreachable(_))), "only an HPA's target may move");
         }
+    }
+
+    #[test]
+    fn the_facts_of_a_recommendation_do_not_refuse_it(fixture in fixture_with_a_past()) {
+        let Some(spec) = fixture.draft().run_spec() else { return Ok(()) };
+        let mut report = fixture.preflight(&spec);
+        report.safety.nature = Nature::Decrease;
+
+        report.find_hazards(&spec, &fixture.candidate.pods.iter().collect::<Vec<_>>(), &readings_of(&fixture, &spec));
+
+        prop_assert_eq!(report.conflict_errors(&spec), vec![]);
     }
 
     #[test]

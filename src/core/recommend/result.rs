@@ -20,6 +20,7 @@ use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::operator_owner::unknown_owner_warning;
+use crate::core::preflight::request::Request;
 use crate::core::preflight::runtime::heap_warnings;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::run::policy::Policy;
@@ -227,6 +228,7 @@ impl WorkloadRecommendation {
     pub(crate) fn run_spec(&self) -> Option<RunSpec> {
         Some(RunSpec {
             branch: None,
+            request: Request::default(),
             has_explicit_pace: false,
             recommendation: self.recommendation()?,
             policy: Policy::default(),

@@ -12,7 +12,7 @@ use super::value_bounds::floor;
 use super::worth::Existing;
 use super::{Options, Rule};
 use crate::core::analysis::usage::UsageSummary;
-use crate::core::model::resources::{ResourceKey, Resources};
+use crate::core::model::resources::{ResourceKey, Resources, Setting};
 use crate::core::model::team_settings::{DEFAULT_REQUEST_MARGIN, Origin};
 use crate::core::model::workload::hpa::{Hpa, UtilizationTarget};
 use crate::core::preflight::limit_range::LimitRange;
@@ -96,6 +96,8 @@ pub(super) struct Sizing<'a> {
     /// The container's lowered values that have regressed.
     pub regressed: Vec<&'a CheckedCut>,
     pub unused: Option<Unused>,
+    /// The amounts that the deny-list blames, each with its run.
+    pub denied: Vec<(Setting, u32)>,
     /// The highest denied memory limit that caused an OOM kill, and its run.
     pub denied_limit: Option<(u64, u32)>,
     /// Kubernetes 1.33 can neither lower the memory limit nor undo an increase.

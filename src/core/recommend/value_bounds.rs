@@ -243,10 +243,17 @@ impl Sizing<'_> {
         kept
     }
 
+    /// A rollout would refuse a denied amount, and any lower one.
+    fn above_denials(&self, key: ResourceKey, margin: u32) -> Option<Proposal> {
+        let (value, run) = self.denied.iter().filter(|(value, _)| value.slot.key == key).max()?;
+        Some(Proposal::with_margin(key, &format!("run {run} was denied at"), value.amount, margin).by(Rule::PastRun))
+    }
+
     /// Everything that stops the decrease of a request.
     fn request_stops(&self, demand: &Demand, current: u64) -> Vec<Proposal> {
         let key = demand.request_key;
         let mut stops = self.kept(demand, key, current);
+        stops.extend(self.above_denials(key, self.options.margins.request));
         stops.extend(self.request_floors(demand, current));
         if self.has_short_history(demand) {
             let reason = format!("at most halved on {} of usable data", short_duration(demand.usable));
@@ -334,6 +341,7 @@ impl Sizing<'_> {
             ]
         };
         floors.extend(self.kept(demand, key, current).into_iter().map(Some));
+        floors.push(self.above_denials(key, self.options.margins.limit));
         let of_targets = self.target_floors(key).into_iter().chain(self.above_utilization_targets(demand));
         floors.extend(of_targets.map(|floor| Some(floor.explaining_stop(current))));
         // The limit must not push the request below its margin or its own bounds.

@@ -11,7 +11,7 @@ use crate::core::analysis::caveat::Gap;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::first_entries;
-use crate::core::record::journal::{Entry, Record, RunStarted, Takeover};
+use crate::core::record::journal::{Entry, Override, Record, RunStarted, Takeover};
 use crate::core::rollout::run_result::RunResult;
 
 #[derive(Clone, Debug)]
@@ -26,6 +26,8 @@ pub(crate) enum RunIntent {
         /// The template and the pods already have them.
         is_in_template: bool,
         startup_gap: Option<Gap>,
+        /// The hazards that `--force` overrides, now or since their run.
+        overrides: Vec<Override>,
     },
 }
 
@@ -68,11 +70,16 @@ impl RunIntent {
             Self::Control(intent) => {
                 intent.first_entries(record, by).map_err(|error| Declined::Control(intent.action, error))
             }
-            Self::Adopt { options, confirmed, is_in_template, startup_gap } => {
+            Self::Adopt { options, confirmed, is_in_template, startup_gap, overrides } => {
                 if !confirmed.is_current(record) {
                     return Err(Declined::ValuesChanged);
                 }
-                Ok(options.entries(record, (**confirmed).clone(), *is_in_template, startup_gap.clone(), now))
+                let mut entries =
+                    options.entries(record, (**confirmed).clone(), *is_in_template, startup_gap.clone(), now);
+                if options.force && !overrides.is_empty() && !entries.is_empty() {
+                    entries.push(Entry::Forced { overrides: overrides.clone() });
+                }
+                Ok(entries)
             }
         }
     }

@@ -1,37 +1,47 @@
 //! The hazards of the values that `adopt` writes to a template. Some are validated, and others finish an undo.
 
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::suggestion::command;
 use crate::core::preflight::hazards::{
-    Evidence, Hazard, Response, Seen, Wanted, Write, WritePath, kept_values, warnings,
+    Evidence, Excuse, Hazard, Refusal, Response, Seen, Wanted, Write, WritePath, kept_values, warnings,
 };
 use crate::core::record::evidence::recheck;
-use crate::core::record::journal::KeptValue;
+use crate::core::record::journal::{KeptValue, Nature};
 use crate::core::record::standing::Standing;
+use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::engine::hazards::Subject;
 use crate::engine::preflight::PreflightRunner;
 
 pub(super) struct AdoptionHazards {
     pub all: Vec<Hazard>,
-    pub refusal: Option<Hazard>,
+    pub refusal: Option<Refusal>,
     pub warnings: Vec<String>,
     /// What the undo must leave in the template.
     pub kept: Vec<KeptValue>,
 }
 
+/// Chooses the Prometheus of an adoption, given that of the last run.
+pub(crate) type ChoosePrometheus<'a> = &'a (dyn Fn(Option<&PrometheusSource>) -> PrometheusSource + Sync);
+
 impl PreflightRunner<'_> {
-    /// `is_deploy` says that another tool applies the manifest. What remains beside a value that must stay is judged again,
-    /// because admission may reject that combination.
+    /// What remains beside a value that must stay is judged again, because admission may reject that combination.
     pub(super) async fn adoption_hazards(
         &self,
         subject: &Subject<'_>,
         standing: &Standing,
-        is_deploy: bool,
+        options: AdoptOptions,
+        prometheus: ChoosePrometheus<'_>,
     ) -> AdoptionHazards {
+        let recorded = subject.record.run.as_ref().map(|run| &run.started.policy.analysis.prometheus);
+        let source = &prometheus(recorded.filter(|source| source.is_configured()));
+
         let mut kept = Vec::new();
         loop {
             let Subject { workload, pods, record, .. } = *subject;
             let remaining = standing.clone().keeping(&kept);
-            let found = Box::pin(self.hazards_of(Subject::new(workload, pods, record), &remaining, is_deploy)).await;
+            let found =
+                Box::pin(self.hazards_of(Subject::new(workload, pods, record), &remaining, options, source)).await;
             if found.kept.is_empty() || found.refusal.is_some() {
                 return AdoptionHazards { kept, ..found };
             }
@@ -39,7 +49,13 @@ impl PreflightRunner<'_> {
         }
     }
 
-    async fn hazards_of(&self, subject: Subject<'_>, standing: &Standing, is_deploy: bool) -> AdoptionHazards {
+    async fn hazards_of(
+        &self,
+        subject: Subject<'_>,
+        standing: &Standing,
+        options: AdoptOptions,
+        source: &PrometheusSource,
+    ) -> AdoptionHazards {
         let Subject { workload, record, .. } = subject;
         let replicas = subject.replicas();
         let restored = standing.restored.as_ref().map_or_default(|restored| restored.values.clone());
@@ -50,18 +66,44 @@ impl PreflightRunner<'_> {
         // The health recheck and the dry runs of the adoption cover the validated values.
         let rechecked = &recheck::since_validation(record, replicas.iter().copied(), self.clock.now());
         let is_undo = restored.settings().any(|value| write.lowered.has(&value));
-        let wanted = Wanted { admission: is_undo, annotations: standing.unmerged.is_empty(), ..Wanted::ALL };
-        let seen = Some(Seen::by_runs(&record.summaries(self.clock.now()), &ContainerResources::new(), workload));
-        let mut all = self.hazard_reader().find(&Subject { seen, rechecked, ..subject }, &write, wanted).await;
+        let runs = &record.summaries(self.clock.now());
+        // An undo waits for no further read.
+        let is_revert = record.validated().is_some_and(|run| run.judgement.nature == Nature::Revert);
+        let is_judged = !is_revert && write.lowered.settings().any(|value| !restored.has(&value));
+
+        let reader = self.hazard_reader();
+        let wanted = Wanted { admission: is_undo, hpas: is_judged, ..Wanted::ALL };
+        let mut readings = Box::pin(reader.read(workload, &replicas, runs, &write, wanted)).await;
+        if is_judged {
+            Box::pin(self.add_history(source, &workload.reference, &replicas, &write, &mut readings)).await;
+        }
+
+        let seen = Some(Seen::by_runs(runs, &ContainerResources::new(), workload));
+        let mut all = reader.judge(&Subject { seen, rechecked, ..subject }, runs, &write, &readings);
+        for hazard in &mut all {
+            if restored.has(&hazard.value) {
+                hazard.excuse = Some(Excuse::Exempt);
+            } else if options.force && hazard.response(WritePath::Persist) == Response::Refuse {
+                hazard.force();
+            }
+        }
         all.retain(|hazard| restored.has(&hazard.value) || !matches!(hazard.evidence, Evidence::NotAdmitted(_)));
 
         let undone = standing.restored.as_ref().and_then(|restored| record.summary_of(restored.run));
         let returns_to_run = undone.is_some_and(|run| run.started.task.returns_to().is_some());
-        let undo_path =
-            if is_deploy { WritePath::DeployUndo { returns_to_run } } else { WritePath::Undo { returns_to_run } };
+        let undo_path = if options.hold_timeout.is_some() {
+            WritePath::DeployUndo { returns_to_run }
+        } else {
+            WritePath::Undo { returns_to_run }
+        };
         let (of_undo, of_runs): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|hazard| restored.has(&hazard.value));
 
-        let refusal = refusal_of(&of_undo, undo_path).or_else(|| refusal_of(&of_runs, WritePath::Persist));
+        let of_validated = || {
+            let refusal = Refusal::of(&of_runs, WritePath::Persist)?;
+            let forced = refusal.can_be_forced().then(|| command("adopt --force", &workload.reference));
+            Some(Refusal { forced, ..refusal })
+        };
+        let refusal = Refusal::of(&of_undo, undo_path).or_else(of_validated);
         let mut kept = kept_values(&of_undo, undo_path, &write, &replicas);
         kept.retain(|kept| restored.amount(&kept.slot).is_some());
         let tolerated = of_undo.iter().filter(|hazard| hazard.response(undo_path) != Response::KeepValue);
@@ -72,8 +114,4 @@ impl PreflightRunner<'_> {
             all,
         }
     }
-}
-
-fn refusal_of(hazards: &[Hazard], path: WritePath) -> Option<Hazard> {
-    hazards.iter().rfind(|hazard| hazard.response(path) == Response::Refuse).cloned()
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::hazards::AdoptionHazards;
+use super::hazards::{AdoptionHazards, ChoosePrometheus};
 use crate::cluster::ClusterError;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::gitops::installed_release;
@@ -63,6 +63,7 @@ impl PreflightRunner<'_> {
         options: AdoptOptions,
         selected: Selected,
         left_out: &ContainerResources,
+        prometheus: ChoosePrometheus<'_>,
     ) -> Result<AdoptionCheck, PreflightFailure> {
         self.require_adopt_permissions(reference).await?;
         self.require_startup_permissions(&reference.namespace, options.verify_startup).await?;
@@ -80,7 +81,7 @@ impl PreflightRunner<'_> {
             return Ok(AdoptionCheck::LeftOut { reason, lacks_values: false });
         }
         let subject = Subject::new(&workload, &pods, &record);
-        let hazards = Box::pin(self.adoption_hazards(&subject, &standing, options.hold_timeout.is_some())).await;
+        let hazards = Box::pin(self.adoption_hazards(&subject, &standing, options, prometheus)).await;
         let standing = standing.keeping(&hazards.kept);
         if let Some(reason) =
             describe_kept(&hazards.kept).filter(|_| standing.missing_from(&workload.template).is_empty())
@@ -250,5 +251,7 @@ fn refusal(
         objection,
         is_on_pods: true,
     });
-    not_admitted.or_else(|| Some(PreflightError::of_hazard(workload, hazards.refusal.as_ref()?)))
+    not_admitted.or_else(|| {
+        Some(PreflightError::Hazard { workload: workload.clone(), refusal: Box::new(hazards.refusal.clone()?) })
+    })
 }

@@ -1,16 +1,19 @@
 //! Reads the facts from which `core::preflight::hazards` judges a decrease.
 //!
 //! A write that lowers nothing sends no request. The reads run side by side, and one that takes over two seconds is
-//! reported as not checked.
+//! reported as not checked. Only a preflight reads the `history`, which gets ten seconds.
 
 mod admission;
 pub(super) mod heaps;
+mod history;
 mod recorded_run;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
 
+pub(crate) use self::history::SharedHistory;
 pub(crate) use self::recorded_run::Findings;
 use crate::clock::Clock;
 use crate::cluster::KubeCluster;
@@ -18,6 +21,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::pod::current_usage::{CurrentUsage, NoUsage};
 use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::preflight::hazards::{Facts, Hazard, Readings, Seen, Wanted, Write, hazards};
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::journal::{Record, RunSummary};
@@ -54,11 +58,20 @@ impl<'a> Subject<'a> {
 
 impl HazardReader<'_> {
     pub(crate) async fn find(&self, subject: &Subject<'_>, write: &Write, wanted: Wanted) -> Vec<Hazard> {
+        let runs = &subject.record.summaries(self.clock.now());
+        let readings = Box::pin(self.read(subject.workload, &subject.replicas(), runs, write, wanted)).await;
+        self.judge(subject, runs, write, &readings)
+    }
+
+    pub(super) fn judge(
+        &self,
+        subject: &Subject<'_>,
+        runs: &[RunSummary],
+        write: &Write,
+        readings: &Readings,
+    ) -> Vec<Hazard> {
         let Subject { workload, record, rechecked, .. } = *subject;
         let pods = &subject.replicas();
-        let runs = &record.summaries(self.clock.now());
-        let readings = &Box::pin(self.read(workload, pods, runs, write, wanted)).await;
-
         let denied = &record.compacted.denied;
         let seen = subject.seen.as_ref();
         hazards(write, &Facts { workload, pods, runs, denied, seen, rechecked, readings, now: self.clock.now() })
@@ -76,10 +89,11 @@ impl HazardReader<'_> {
             return Readings::default();
         }
 
-        let (heaps, usage, annotations, admission) = tokio::join!(
+        let (heaps, usage, annotations, hpas, admission) = tokio::join!(
             OptionFuture::from(wanted.heaps.then(|| heaps::read(self.cluster, workload, replicas, runs, write))),
             OptionFuture::from(wanted.usage.then(|| self.usage(workload, replicas))),
             OptionFuture::from(wanted.annotations.then(|| self.annotations(workload))),
+            OptionFuture::from(wanted.hpas.then(|| self.hpas(workload))),
             OptionFuture::from(wanted.admission.then(|| admission::objections(self.cluster, workload, write)))
         );
 
@@ -91,6 +105,8 @@ impl HazardReader<'_> {
             heaps: or_unchecked(heaps, &mut not_checked),
             usage: or_unchecked(usage.map(|usage| usage.map_err(|reason| reason.to_string())), &mut not_checked),
             annotations: or_unchecked(annotations.map(|read| read.map(Some)), &mut not_checked),
+            history: BTreeMap::new(),
+            hpas: or_unchecked(hpas, &mut not_checked),
             objections: or_unchecked(admission, &mut not_checked),
             not_checked,
         }
@@ -103,6 +119,12 @@ impl HazardReader<'_> {
         let mut replicas = replicas.iter().copied().cloned().collect::<Vec<_>>();
         listing.apply_to(replicas.iter_mut().map(|pod| (namespace, pod)), self.clock.now())?;
         Ok(CurrentUsage::of(replicas.iter()))
+    }
+
+    /// The list of what was not read names a failure.
+    async fn hpas(&self, workload: &WorkloadView) -> Result<Vec<Hpa>, String> {
+        let hpas = tokio::time::timeout(READ_TIMEOUT, self.cluster.autoscalers(&workload.reference)).await;
+        Ok(hpas.map_err(|_| format!("HPAs are not checked: {NO_ANSWER}"))?.unwrap_or_default())
     }
 
     /// As at the start of a run, a namespace that the user may not read has none.

@@ -1,6 +1,6 @@
-//! The hazards of a run before its start, from what its preflight has read anyway.
+//! Collects the facts by which the decreases of a run are judged before its start.
 
-use super::PreflightRunner;
+use super::{PreflightDepth, PreflightRunner};
 use crate::core::model::pod::PodView;
 use crate::core::preflight::hazards::{Readings, Wanted, Write};
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -11,20 +11,40 @@ impl<'a> PreflightRunner<'a> {
         HazardReader { cluster: self.cluster, clock: self.clock }
     }
 
-    /// Adds the heaps of the limits that only `--persist` lowers, because the pods have them already. The warnings about
-    /// the team's annotations and about admission cover every value of a run, so neither is read here.
+    /// The plan has the heaps and the usage of the limits that the run lowers on the pods. This adds those of the values
+    /// that it takes back or that only `--persist` lowers, and the history. The warnings about admission cover every
+    /// value of a run, so that is not asked here.
     pub(super) async fn readings(
         &self,
         preflight: &PreflightReport,
         spec: &RunSpec,
         replicas: &[&PodView],
+        depth: PreflightDepth,
     ) -> Readings {
+        let (reader, workload) = (self.hazard_reader(), &preflight.workload);
         let write = preflight.write(spec, replicas);
+        // `recommend` has computed its values from the history.
+        let is_judged = preflight.is_judged(spec) && depth != PreflightDepth::Recommendation;
+
         let lowered = write.lowered.settings().filter(|value| !write.lowered_in_place.has(value)).collect();
         let beyond_pods = Write { lowered, ..Write::default() };
+        let taken_back = Write::new(&write.taken_back, replicas.iter().copied(), &[]);
+        let wanted = Wanted { usage: is_judged && preflight.usage.is_empty(), ..Wanted::HEAPS };
+        let runs = &preflight.record.summaries(preflight.at);
+        let (mut readings, of_taken_back) = tokio::join!(
+            reader.read(workload, replicas, runs, &beyond_pods, wanted),
+            reader.read(workload, replicas, runs, &taken_back, wanted)
+        );
 
-        let mut readings = self.hazard_reader().read(&preflight.workload, &[], &[], &beyond_pods, Wanted::HEAPS).await;
-        readings.heaps.extend(preflight.heap_checks.iter().cloned());
-        Readings { usage: preflight.usage.clone(), ..readings }
+        readings.heaps.extend(of_taken_back.heaps.into_iter().chain(preflight.heap_checks.iter().cloned()));
+        readings.usage.merge(&of_taken_back.usage);
+        readings.usage.merge(&preflight.usage);
+        readings.not_checked.extend(of_taken_back.not_checked);
+
+        if is_judged && !preflight.is_resumed(spec) && !spec.request.has_untrusted_prometheus {
+            let source = &spec.policy.analysis.prometheus;
+            Box::pin(self.add_history(source, &workload.reference, replicas, &write, &mut readings)).await;
+        }
+        readings
     }
 }

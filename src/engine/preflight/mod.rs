@@ -17,6 +17,7 @@ use std::time::Duration;
 pub(crate) use self::analysis::find_http_source;
 pub(crate) use self::analysis::skew;
 pub(crate) use self::permissions::run_permissions;
+use super::hazards::SharedHistory;
 use super::{EngineError, Journal};
 use crate::clock::Clock;
 use crate::cluster::client::connection::Connection;
@@ -32,14 +33,15 @@ use crate::cluster::resources::{namespaces, node_autoscalers};
 use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle};
 use crate::core::eviction::mode::Mode;
 use crate::core::model::pod::PodView;
+use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::disruption_budget::DisruptionBudget;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::capacity::preemption::{RESIZE_PREEMPTION_SINCE, RollbackCapacity, rollback_changes};
 use crate::core::preflight::capacity::{NodeCapacity, NodeDetail, surge};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::NextPod;
 use crate::core::preflight::plan::{Plan, plan};
-use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::refusals::restart_blocked;
 use crate::core::preflight::{PermissionPurpose, PersistPreflight, PreflightReport, RunSpec};
 use crate::core::record::journal::{Append, Confirmed, Record, Run};
@@ -63,6 +65,7 @@ pub struct PreflightRunner<'a> {
     /// Limits the concurrent history queries.
     pub query_permits: &'a tokio::sync::Semaphore,
     pub prometheus: &'a PrometheusClients,
+    pub(crate) history: &'a SharedHistory,
 }
 
 /// How much to check.
@@ -137,6 +140,8 @@ impl PreflightRunner<'_> {
         let (controllers, pods, record) =
             tokio::join!(controllers, self.cluster.cached_pods(&workload), self.record(&workload, depth));
         workload.conflicting_controllers.extend(controllers);
+        // The canary runs under these, so they judge it in a plan too.
+        let live_hpas = workload.hpas().cloned().collect();
         depth.choose_autoscalers(spec, &mut workload);
         let pods = pods?;
         let (StoredRecord { record, version: record_version }, mut warnings) = record?;
@@ -156,6 +161,7 @@ impl PreflightRunner<'_> {
         let mut preflight = PreflightReport {
             confirmed: Confirmed { heaps: runtimes.certain_heaps, ..Confirmed::default() },
             hazards: Vec::new(),
+            page_cache: BTreeSet::new(),
             dry_runs: dry_runs?,
             safety,
             workload,
@@ -183,7 +189,7 @@ impl PreflightRunner<'_> {
             evaluator_notice: None,
             input_warnings: warnings,
         };
-        self.check_plan(&mut preflight, spec, pods, depth).await?;
+        self.check_plan(&mut preflight, spec, pods, live_hpas, depth).await?;
         let gap = usage.err().filter(|reason| preflight.usage.is_empty() && !reason.is_failed_read());
         preflight.notices.extend(gap.map(|reason| reason.to_string()));
         Ok((preflight, record_version))
@@ -206,12 +212,10 @@ impl PreflightRunner<'_> {
         plan(workload, owned, spec.recommendation.containers(), policy, self.version.minor)
     }
 
-    /// The team's keys that have no effect, and those that `spec` disregards. `recommend` handles both itself.
-    async fn annotation_warnings(&self, workload: &WorkloadView, pods: &[PodView], spec: &RunSpec) -> Vec<String> {
-        let namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
-        let annotations = workload.annotations.clone().or(&namespace.unwrap_or_default());
-        let containers = with_injected(&workload.template, pods.iter().filter(|pod| workload.owns(pod)));
-        [annotations.warnings(), annotations.disregarded_by(&containers, spec.recommendation.containers())].concat()
+    /// Those of the workload and of its namespace.
+    pub(super) async fn annotations(&self, workload: &WorkloadView) -> TeamAnnotations {
+        let of_namespace = namespaces::annotations(&self.connection.read, &workload.reference.namespace).await;
+        workload.annotations.clone().or(&of_namespace.unwrap_or_default())
     }
 
     /// A detached pod serves, but no run resizes it.
@@ -236,15 +240,24 @@ impl PreflightRunner<'_> {
         preflight: &mut PreflightReport,
         spec: &RunSpec,
         pods: Vec<PodView>,
+        live_hpas: Vec<Hpa>,
         depth: PreflightDepth,
     ) -> Result<(), PreflightFailure> {
         preflight.surge_warning = self.surge_warning(preflight).await;
         let replicas = pods.iter().filter(|pod| preflight.workload.has_replica(pod)).collect::<Vec<_>>();
-        let mut readings = Box::pin(self.readings(preflight, spec, &replicas)).await;
+        let mut readings = Box::pin(self.readings(preflight, spec, &replicas, depth)).await;
+        // A resumed run has changed some of the requests that the status of an HPA refers to.
+        if !preflight.is_resumed(spec) {
+            readings.hpas = live_hpas;
+        }
+        // `recommend` follows the annotations itself.
+        if depth != PreflightDepth::Recommendation {
+            readings.annotations = Some(self.annotations(&preflight.workload).await);
+        }
         preflight.note_amounts(spec, &replicas);
         preflight.find_hazards(spec, &replicas, &readings);
-        if depth != PreflightDepth::Recommendation {
-            let warnings = self.annotation_warnings(&preflight.workload, &pods, spec).await;
+        if let Some(annotations) = &readings.annotations {
+            let warnings = preflight.annotation_warnings(annotations, spec, &pods);
             preflight.input_warnings.extend(warnings);
             preflight.input_warnings.extend(self.detached_warnings(&preflight.workload, &pods).await);
         }
@@ -259,8 +272,9 @@ impl PreflightRunner<'_> {
             self.final_checks(preflight, spec, &pods, depth).await?;
         }
         // An analysis adds the usage that Prometheus knows.
-        if readings.usage != preflight.usage {
-            readings.usage = preflight.usage.clone();
+        let before_analysis = readings.usage.clone();
+        readings.usage.merge(&preflight.usage);
+        if readings.usage != before_analysis {
             preflight.find_hazards(spec, &replicas, &readings);
         }
         Ok(())

@@ -63,7 +63,11 @@ impl PreflightRunner<'_> {
                 check.crashed().iter().filter(|pod| pod.reason == OOM_KILLED && keeps_limit(&pod.container)).cloned(),
             );
         }
+        let replicas = owned.clone().collect::<Vec<_>>();
+        let taken_back = spec.takes_back(record, &replicas);
         Ok(SafetyChecks {
+            nature: spec.nature(record, &replicas, &taken_back),
+            taken_back,
             branch_refusal,
             unready: repeated.and_then(|run| {
                 check.lasting_failure(record).cloned().or_else(|| continued_crashes(run, owned.clone(), now))
@@ -79,7 +83,7 @@ impl PreflightRunner<'_> {
                 if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
             }),
             overruled: branch.map_or_default(|branch| branch.overruled(&standing.timelines)),
-            rescue: Rescue::of(spec, record, &owned.clone().collect::<Vec<_>>(), now),
+            rescue: Rescue::of(spec, record, &replicas, now),
             crash_looping: restarting_containers(&runs, owned.clone(), now, JUST_NOW),
             restarting: restarting_containers(&runs, owned, now, RECENT),
             unhealthy,

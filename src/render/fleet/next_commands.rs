@@ -83,6 +83,7 @@ pub(super) fn partial_merge(totals: &FleetTotals, flags: &ConnectionFlags) -> Op
     let flags = flags.for_member(totals.items.first()?.member.context.as_deref());
 
     let mut text = labeled("to merge the rest", &flags.show(commit));
+    text += &forced_lines(&totals.items, &flags);
     if let Some(item) = totals.items.iter().find(|item| is_explained_by_history(&item.outcome.outcome)) {
         text += &labeled("to see why", &flags.show(history_of_run(item)));
     }
@@ -157,7 +158,17 @@ pub(super) fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> St
     for line in follow_up_commands(totals, flags) {
         add("to check tomorrow", &line);
     }
-    text
+    text + &forced_lines(&totals.items, flags)
+}
+
+/// The commands that override the hazards of the refused workloads.
+pub(super) fn forced_lines(items: &[FleetItem], flags: &ConnectionFlags) -> String {
+    let can_be_forced =
+        |item: &&FleetItem| item.outcome.next.as_ref().is_some_and(|next| next.purpose == Purpose::Force);
+    let items = items.iter().filter(can_be_forced).collect::<Vec<_>>();
+    let merged = merged_commands(&items, &Verb::Rollout, flags).into_iter();
+    let commands = merged.map(|(item, command)| flags.for_member(item.member.context.as_deref()).show(command));
+    commands.map(|command| labeled("to go on anyway", &command)).collect()
 }
 
 fn rerun(again: &Reselection) -> String {

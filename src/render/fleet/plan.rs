@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::next_commands::forced_lines;
 use super::table::table;
 use super::{member_name, outcome_text, requests_delta_text};
 use crate::core::base::name_list::name_list;
@@ -67,7 +68,9 @@ impl PlanTable<'_> {
 
         let totals = self.revert_lines().into_iter().chain(self.totals());
         let totals = totals.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n").collect::<String>();
-        format!("{table}{}\n{notes}{totals}", more.unwrap_or_default())
+        // The error or the summary of a rollout has these commands.
+        let forced = if self.is_abridged { String::new() } else { forced_lines(self.items, self.flags) };
+        format!("{table}{}\n{notes}{totals}{forced}", more.unwrap_or_default())
     }
 
     fn differs<T: PartialEq>(&self, field: impl Fn(&FleetMember) -> &T) -> bool {

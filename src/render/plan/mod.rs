@@ -335,15 +335,14 @@ fn workload_notes(view: &PlanView<'_>, wide: bool, page: &mut Page) {
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
     page.messages("blocked", &errors);
-    page.hints("remedy", errors.iter().filter_map(hazard_remedy));
+    page.hints("remedy", errors.iter().flat_map(hazard_remedies));
     page.messages("note", preflight.side_effect_warnings(spec));
     let may_lack_room = preflight.has_full_node() && !view.company.is_blocked();
     page.messages("rollback", preflight.rollback_warning().filter(|_| wide || may_lack_room));
 }
 
-fn hazard_remedy(error: &PreflightError) -> Option<Hint> {
-    let PreflightError::Hazard { workload, hazard } = error else { return None };
-    hazard.remedy(workload)
+fn hazard_remedies(error: &PreflightError) -> Vec<Hint> {
+    if let PreflightError::Hazard { workload, refusal } = error { refusal.hints(workload) } else { Vec::new() }
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.

@@ -328,7 +328,7 @@ impl Text {
         let errors =
             report.errors(spec).into_iter().filter(|error| report.safety.branch_refusal.as_ref() != Some(error));
         let errors = errors.map(|error| match error {
-            PreflightError::Hazard { hazard, .. } => self.flags.message(hazard.with_remedy()),
+            PreflightError::Hazard { refusal, .. } => self.flags.message(refusal.with_remedies()),
             other => self.flags.message(&other),
         });
         match start {

@@ -127,7 +127,10 @@ fn reason(entry: &HistoryEntry) -> Option<String> {
     let of_rollback = entry.undone_author().map(|_| format!("undone by {}", entry.summary.by));
     let of_adoption = entry.finishes_undo_of.map(|author| format!("undoes {author}"));
     let of_return = entry.summary.started.task.returns_to().map(|run| format!("back to run {run}"));
-    of_return.or(of_rollback).or(of_adoption).or_else(|| entry.summary.started.reason.clone())
+    let reason = of_return.or(of_rollback).or(of_adoption).or_else(|| entry.summary.started.reason.clone());
+
+    let force = (!entry.summary.started.judgement.overrides.is_empty()).then(|| "--force".to_owned());
+    force.into_iter().chain(reason).reduce(|force, reason| format!("{force}: {reason}"))
 }
 
 /// The details of one run, beginning with why it has ended. Only `wide` output has its revision and its queries.
@@ -164,6 +167,7 @@ pub(crate) fn detail(
         takeovers.iter().map(|takeover| format!("{}, {}", text::sanitize(&takeover.by), text::time(takeover.at)));
     page.fields("taken over", &takeovers.collect::<Vec<_>>());
     page.messages("reason", reason(entry));
+    page.messages("forced", started.judgement.overrides.iter().map(|one| &one.message));
     page.field("origin", &text::sanitize(started.shown_origin()));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
@@ -259,6 +263,7 @@ fn run_json(entry: &HistoryEntry, record: &Record) -> Value {
         "undoes": entry.undone_author().or(entry.finishes_undo_of).map(|author| json!({"run": author.run()})),
         "takeovers": takeovers,
         "reason": started.reason,
+        "forced": started.judgement.overrides,
         "origin": started.origin,
         "supersedes": started.supersedes,
         "program": started.version,

@@ -45,8 +45,9 @@ pub(crate) async fn find(
     Box::pin(survey.read_selection(selection, session, &git, &reader)).await?;
     survey.deployed.iter().try_for_each(|deployed| require_open_branch(deployed.checkout))?;
 
-    let options = AdoptOptions { hold_timeout: Some(MAX_WAIT), allow_unhealthy, verify_startup: None };
+    let options = AdoptOptions { hold_timeout: Some(MAX_WAIT), allow_unhealthy, ..AdoptOptions::default() };
     let preflight = AdoptionPreflight::new(options, Selected::Implicitly);
+    live.expect_histories(survey.reviews().map(|(workload, _)| workload));
     let checks = survey.reviews().map(async |(workload, review)| {
         let reason = match (survey.gate.action(review), Gate::Commit.action(review)) {
             (Action::Refuse(objection), _) => Some(objection.message()),

@@ -52,7 +52,7 @@ pub(super) async fn obstacle(
     if (matches!(gate, Gate::Merge { .. }) && !has_fallback) || review.decision != Decision::Validated {
         return Ok(None);
     }
-    let options = AdoptOptions { hold_timeout: Some(Duration::ZERO), allow_unhealthy, verify_startup: None };
+    let options = AdoptOptions { hold_timeout: Some(Duration::ZERO), allow_unhealthy, ..AdoptOptions::default() };
     let now = session.clock.now();
     let checked = match Adoptable::check(workload.clone(), record, standing, pods, options, session.version.minor, now)
     {

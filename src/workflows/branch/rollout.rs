@@ -21,6 +21,7 @@ use crate::render::pull_request::plan::markdown;
 use crate::render::review::{self, BranchReview};
 use crate::workflows::pipeline::Target;
 use crate::workflows::pipeline::dry_run::{read_histories, read_only_preflight};
+use crate::workflows::pipeline::rollout::add_request;
 use crate::workflows::recommendations::Loaded;
 use crate::workflows::records::fail_if_locked;
 use crate::workflows::validated_values::recommendation_of;
@@ -164,7 +165,8 @@ async fn runs(
     if let Some(error) = fatal {
         return Err(error);
     }
-    let specs = args.with_analysis_resolved(specs, Some(session))?;
+    let mut specs = args.with_analysis_resolved(specs, Some(session))?;
+    add_request(rollout, session, &mut specs);
     if is_all_or_nothing {
         require_preflights(rollout, session, survey, &specs).await?;
     }

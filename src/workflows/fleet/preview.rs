@@ -134,7 +134,9 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
 
     let refusals = workloads.iter().filter_map(|surveyed| {
         let workload = &surveyed.member.workload;
-        Some(hint![format!("skipped: {workload} in {}: ", workload.namespace), surveyed.refusal()?])
+        let forced = surveyed.error.as_ref().and_then(CommandError::forced);
+        let way_on = forced.map_or_default(|command| hint!["; to go on anyway: ", command.clone()]);
+        Some(hint![format!("skipped: {workload} in {}: ", workload.namespace), surveyed.refusal()?, way_on])
     });
     let warnings = refusals.chain(shared_shortages(workloads.iter().map(|surveyed| &surveyed.member))).collect();
     let specs =

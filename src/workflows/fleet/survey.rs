@@ -27,8 +27,8 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
 use crate::store::{RecordOwner, Store as _};
+use crate::workflows::credentials::CredentialGuard;
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
-use crate::workflows::pipeline::credentials::CredentialGuard;
 use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
 use crate::workflows::pipeline::rollout::early_deploy_note;
 use crate::workflows::pipeline::verify_offer::VerifyOffer;
@@ -333,5 +333,5 @@ pub(super) fn not_tried(error: &CommandError) -> WorkloadOutcome {
 }
 
 pub(super) fn failed(error: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(error.outcome(), error.message())
+    WorkloadOutcome { next: error.forced().cloned(), ..WorkloadOutcome::new(error.outcome(), error.message()) }
 }

@@ -1,6 +1,5 @@
 //! The preflight of `resume`, `rollback` and `abort`.
 
-use super::credentials::CredentialGuard;
 use super::{Preflight, Prepared, Warn};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::args::git::GitArgs;
@@ -15,7 +14,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::consent::ConsentFlags;
 use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::hazards::{Response, Wanted};
+use crate::core::preflight::hazards::{Refusal, Wanted};
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::EarlyDeploy;
@@ -35,6 +34,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::{control, decreases};
 use crate::source::LoadedRecommendation;
+use crate::workflows::credentials::CredentialGuard;
 use crate::workflows::fitting::{Fitting, fit_to_workload};
 
 /// A selected workload.
@@ -204,9 +204,8 @@ impl<'a> ControlRequest<'a> {
         let findings =
             Box::pin(reader.of_rollback(Subject::new(workload, &pods, record), &run, self.to_run.is_some(), wanted))
                 .await;
-        if let Some(hazard) = findings.hazards.iter().find(|hazard| hazard.response(findings.path) == Response::Refuse)
-        {
-            return Err(PreflightError::of_hazard(&workload.reference, hazard).into());
+        if let Some(refusal) = Refusal::of(&findings.hazards, findings.path).map(Box::new) {
+            return Err(PreflightError::Hazard { workload: workload.reference.clone(), refusal }.into());
         }
 
         let capacity = session.preflight().check_rollback(workload, &run, &pods).await;

@@ -5,7 +5,6 @@
 
 mod confirm;
 pub(crate) mod control;
-pub(crate) mod credentials;
 pub(crate) mod dry_run;
 pub(crate) mod execute;
 pub(crate) mod recheck;
@@ -29,6 +28,7 @@ use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::ConsentFlags;
+use crate::core::preflight::hazards::Excuse;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::Confirmed;
 use crate::core::record::run::outcome::StopReason;
@@ -40,6 +40,7 @@ use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::review::BranchReview;
 use crate::render::rollout::view_model::Position;
+use crate::workflows::credentials::Warn;
 
 /// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
 const PREFLIGHT_GRACE: Duration = Duration::from_secs(30);
@@ -190,9 +191,6 @@ pub(crate) enum Operation<'a> {
     Control(ControlRequest<'a>, ControlTarget),
 }
 
-/// Receives warnings: stderr, or the fleet's event stream.
-pub(crate) type Warn<'a> = &'a (dyn Fn(&[Hint]) + Sync);
-
 /// The result of preflight checks that did not refuse the operation.
 pub(crate) enum Preflight {
     Ready(Box<Prepared>),
@@ -233,17 +231,25 @@ impl Prepared {
         }
     }
 
-    /// Refuses a run that lacks a check of the plan that the user agreed to.
+    /// Refuses a run that lacks a check of the plan that the user agreed to, or that has a hazard which the plan lacked.
     pub(crate) fn into_planned(mut self, member: Option<&FleetMember>) -> CommandResult<Self> {
         let Some(member) = member else { return Ok(self) };
         self.confirm_as_of(member.confirmed.as_ref());
 
         let RunIntent::Start(started) = &mut self.request.intent else { return Ok(self) };
         started.contested_nodes.clone_from(&member.contested_nodes);
-        let Some(gap) = member.checks.lost_by(started) else { return Ok(self) };
         let workload = &self.request.workload.reference;
-        Err(CommandError::refused(format!("a planned check of {workload} is no longer possible: {gap}"))
-            .hint("run the command again for a new plan"))
+        let mut forced = self.request.hazards.iter().filter(|hazard| hazard.excuse == Some(Excuse::Forced));
+        let unplanned = forced.find(|hazard| !hazard.is_covered_by(&member.overrides));
+
+        let message = match (unplanned, member.checks.lost_by(started)) {
+            (Some(hazard), _) => {
+                format!("--force does not cover a hazard of {workload} that the plan lacked: {hazard}")
+            }
+            (None, Some(gap)) => format!("a planned check of {workload} is no longer possible: {gap}"),
+            (None, None) => return Ok(self),
+        };
+        Err(CommandError::refused(message).hint("run the command again for a new plan"))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use tokio::time::Instant;
 
-use super::credentials::CredentialGuard;
 use super::verify_offer::{self, VerifyOffer};
 use super::{Preflight, Prepared, Setting, Warn};
 use crate::cli::args::rollout::RolloutArgs;
@@ -11,6 +10,7 @@ use crate::cli::session::Session;
 use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::{inform, say};
 use crate::core::model::suggestion::{Hint, command, hint};
+use crate::core::preflight::request::Request;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::description;
 use crate::core::preflight::warnings::WarningKind;
@@ -33,6 +33,7 @@ use crate::render::prompt::Prompt;
 use crate::render::term::diagnostic::Diagnostic;
 use crate::source::is_url;
 use crate::store::StoredRecord;
+use crate::workflows::credentials::CredentialGuard;
 
 impl<'a> CredentialGuard<'a> {
     /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
@@ -43,6 +44,25 @@ impl<'a> CredentialGuard<'a> {
             || args.recommendation.policy.analysis.prometheus.source().is_some();
         Self { session, trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus), yes: args.yes, warn }
     }
+}
+
+/// Gives the specs of one cluster what the command line says about all of them.
+pub(crate) fn add_request(args: &RolloutArgs, session: &Session, specs: &mut [RunSpec]) {
+    let selection = args.selection();
+    let is_by_selector = selection.is_listed() && selection.filename.is_empty() && !selection.is_git();
+    let repetition =
+        environment::Scope::current().invocation.get().and_then(|invocation| invocation.repetition.clone());
+
+    for spec in specs.iter_mut() {
+        let guard = CredentialGuard::of_rollout(session, args, spec, &|_| {});
+        let has_untrusted_prometheus = guard.if_trusted(&spec.policy.analysis.prometheus).is_none();
+        let repetition = repetition.clone();
+        spec.request = Request { force: args.force.force, is_by_selector, has_untrusted_prometheus, repetition };
+    }
+
+    let sets_limit =
+        |spec: &&RunSpec| spec.recommendation.containers().values().any(|values| !values.limits.is_empty());
+    session.expect_histories(specs.iter().filter(sets_limit).map(|spec| &spec.recommendation.workload));
 }
 
 /// Says so if the values of a file were deployed before this rollout could validate them.

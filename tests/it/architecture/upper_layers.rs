@@ -16,6 +16,7 @@ const WORKFLOWS: &[&str] = &[
     "validated_values",
     "deny_list",
     "followup",
+    "credentials",
     "adoption",
     "renderers",
     "local_clone",

@@ -91,7 +91,7 @@ fn number(value: &Value) -> f64 {
 fn a_lowered_limit_fails_and_is_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "lowered");
     start(&ns, &busy_deployment(3, "400m"), 3, BASELINE_SECONDS);
-    let output = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
+    let output = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%", "--force"]).wait().expect(3);
     let measurements = measurements_in(&output.events());
     // Whether the throttling is severe depends on the node's load.
     let needed = if measurements[0]["severe"] == true { 1 } else { 2 };
@@ -219,7 +219,7 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "threshold");
     start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
-    let threshold_only = ["--steps=1", "--control=none", "--looks=1"];
+    let threshold_only = ["--steps=1", "--control=none", "--looks=1", "--force"];
     let output = analyze(&ns, "app=limits.cpu=20m", &threshold_only).wait().expect(3);
     let measurements = measurements_in(&output.events());
     assert_eq!(
@@ -250,7 +250,8 @@ fn resume_after_a_kill_repeats_no_wait(
     let ns = TestNamespace::open(version, "killed-analysis");
     start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
     let pause = if kill_point == KillPoint::Pause { "--pause=75s" } else { "--pause=1s" };
-    let mut running = analyze(&ns, "app=limits.cpu=20m", &[&["--steps=1", pause], &NEVER_SEVERE[..]].concat());
+    let mut running =
+        analyze(&ns, "app=limits.cpu=20m", &[&["--steps=1", "--force", pause], &NEVER_SEVERE[..]].concat());
     let waits_for = |event: &Value, reason: &str| event["kind"] == "Waiting" && event["on"]["reason"] == reason;
     running.wait_event(&format!("{kill_point:?}"), |event| match kill_point {
         KillPoint::Pause => waits_for(event, "Pause"),

@@ -39,7 +39,7 @@ async fn a_burst_in_the_first_figures_fails_no_step() {
     };
     cluster.sandbox.behave(NAMESPACE, "", |pod| pod.cpu_demand = 390);
 
-    let run = cluster.run("rollout deployment/web --set limits.cpu=250m --analyze auto --steps 1 --yes");
+    let run = cluster.run("rollout deployment/web --set limits.cpu=250m --force --analyze auto --steps 1 --yes");
     let ((exit_code, output), ()) = tokio::join!(run, burst);
     assert_eq!(exit_code, 0, "{output:?}");
 }
@@ -50,7 +50,8 @@ async fn a_burst_in_the_first_figures_fails_no_step() {
 #[tokio::test(start_paused = true)]
 async fn a_cut_without_an_analysis_is_measured_before_it_is_kept(#[case] limit: &str, #[case] verb: &str) {
     let cluster = Cluster::web(3).await;
-    let (_, output) = cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --yes -o json")).await;
+    let (_, output) =
+        cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --force --yes -o json")).await;
     sleep(Duration::from_mins(3)).await;
 
     let result: serde_json::Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();

@@ -20,7 +20,7 @@ use crate::environment::{NAMESPACE, monitored_sandbox};
 use crate::world::process::{Launch, Output, WallClock};
 
 /// Throttles the pods, which need 200m, in 40 % of their periods. That is harmful but not severe.
-const HARMFUL: &str = "rollout deployment/web --set limits.cpu=120m --verify --yes";
+const HARMFUL: &str = "rollout deployment/web --set limits.cpu=120m --force --verify --yes";
 
 struct Cluster {
     sandbox: Sandbox,
@@ -85,7 +85,7 @@ fn throttling_measurements(output: &Output) -> Vec<Value> {
 async fn an_explicit_threshold_that_equals_the_default_is_kept(#[case] flag: &str, #[case] expected: u8) {
     let cluster = Cluster::web(2).await;
     // Throttled in 15 % of the periods.
-    let line = format!("rollout deployment/web --set limits.cpu=170m --verify --steps 1 --yes {flag}");
+    let line = format!("rollout deployment/web --set limits.cpu=170m --force --verify --steps 1 --yes {flag}");
     let (exit_code, output) = cluster.run(&line).await;
     assert_eq!(exit_code, expected, "{output:?}");
 }
@@ -95,7 +95,7 @@ async fn an_explicit_threshold_that_equals_the_default_is_kept(#[case] flag: &st
 #[case::explicit("--threshold 0.25 --on-inconclusive hold", true)]
 #[tokio::test(start_paused = true)]
 async fn a_job_gets_only_explicit_defaults(#[case] flags: &str, #[case] is_written: bool) {
-    let line = format!("job deployment/web --set limits.cpu=120m --analyze auto {flags}");
+    let line = format!("job deployment/web --set limits.cpu=120m --force --analyze auto {flags}");
     let (exit_code, output) = Cluster::web(2).await.run(&line).await;
     let written = ["threshold:", "onInconclusive:"].map(|field| output.stdout.contains(field));
     assert_eq!((exit_code, written), (0, [is_written; 2]), "{output:?}");
@@ -113,7 +113,8 @@ async fn one_quiet_window_does_not_clear_a_failure() {
         }
     });
     // A named evaluator waits for full windows, even with a healthy control group.
-    let line = "rollout deployment/web --set limits.cpu=150m --analyze cpu-throttling:0.04 --steps 1 --yes -o json";
+    let line =
+        "rollout deployment/web --set limits.cpu=150m --force --analyze cpu-throttling:0.04 --steps 1 --yes -o json";
     let (exit_code, output) = Launch { on_event: Some(on_event), ..cluster.launch() }.start(line).finish().await;
     let verdicts = throttling_measurements(&output).into_iter().map(|look| look["outcome"]["verdict"].clone());
     assert_eq!((exit_code, verdicts.collect::<Value>()), (3, json!(["Fail", "Pass", "Fail"])));
@@ -182,13 +183,13 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
     #[values(1, 3)] replicas: usize,
 ) {
     let cluster = Cluster::web(replicas).await;
-    let unfinished = "rollout deployment/web --set limits.cpu=100m --steps 100% --pause 1h --timeout 10m --yes";
+    let unfinished = "rollout deployment/web --set limits.cpu=100m --force --steps 100% --pause 1h --timeout 10m --yes";
     assert_eq!(cluster.run(unfinished).await.0, 5);
     if let Some(command) = ending {
         assert_eq!(cluster.run(&format!("{command} deployment/web --yes")).await.0, 0);
     }
     sleep(Duration::from_mins(minutes_between)).await;
-    let (exit_code, output) = cluster.run(&format!("{HARMFUL} --steps 1 -o json")).await;
+    let (exit_code, output) = cluster.run(&format!("{HARMFUL} --analyze auto --steps 1 -o json")).await;
     let baselines = throttling_measurements(&output).into_iter().map(|look| look["canary"]["past"].as_f64());
     // The early check fails the step, and reports only its last window.
     assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0)]), "{}", output.stderr);
@@ -201,12 +202,15 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
 #[tokio::test(start_paused = true)]
 async fn values_after_an_aborted_cut_are_analyzed(#[case] between: Option<&str>, #[case] limit: &str) {
     let cluster = Cluster::web(1).await;
-    assert_eq!(cluster.run("rollout deployment/web --set limits.cpu=100m --pause 1h --timeout 1m --yes").await.0, 5);
+    assert_eq!(
+        cluster.run("rollout deployment/web --set limits.cpu=100m --force --pause 1h --timeout 1m --yes").await.0,
+        5
+    );
     for line in ["abort deployment/web --yes"].into_iter().chain(between) {
         assert_eq!(cluster.run(line).await.0, 0);
     }
     let (exit_code, output) =
-        cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --verify --yes")).await;
+        cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --force --analyze auto --yes")).await;
     assert_eq!(exit_code, 3, "{output:?}");
 }
 
@@ -220,7 +224,7 @@ async fn a_pod_that_is_newer_than_the_superseded_run_has_its_own_baseline() {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{old}");
     cluster.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
     sleep(Duration::from_mins(8)).await;
-    let (exit_code, output) = cluster.run("rollout deployment/web --set limits.cpu=395m --verify --yes").await;
+    let (exit_code, output) = cluster.run("rollout deployment/web --set limits.cpu=395m --force --verify --yes").await;
     assert_eq!(exit_code, 0, "{output:?}");
 }
 

@@ -4,6 +4,7 @@
 //! read only the exit code, the cluster and the record.
 
 mod harmless;
+mod known_harm;
 mod world;
 
 use std::collections::BTreeSet;

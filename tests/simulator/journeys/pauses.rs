@@ -12,7 +12,7 @@ use super::journey::Journey;
 use crate::world::values_of;
 
 const LIMITED: &str = "{requests: {cpu: 10m}, limits: {cpu: 300m}}";
-const CAP: &str = "rollout deployment/api --limits cpu=25m";
+const CAP: &str = "rollout deployment/api --limits cpu=25m --force";
 
 /// Each of the three pods of `api` and of `web` would use this much CPU.
 async fn demanding(cpu: &str, has_prometheus: bool) -> Journey {
@@ -47,7 +47,7 @@ async fn a_script_keeps_its_result_and_learns_of_the_throttling() {
     let mut journey = demanding("100m", true).await;
     journey.kapr(&format!("{CAP} --persist adopt --yes"), 0).await;
     journey.kapr("rollback deployment/api --yes", 0).await;
-    journey.kapr("rollout -l team=shop --limits cpu=30m --parallel 2 --yes", 0).await;
+    journey.kapr("rollout -l team=shop --limits cpu=30m --force --parallel 2 --yes", 0).await;
     insta::assert_snapshot!(journey.transcript());
 }
 
@@ -57,7 +57,7 @@ async fn the_throttling_of_an_undone_run_does_not_excuse_the_next_one() {
     journey.kapr(&format!("{CAP} --steps 100% --pause 5m --yes"), 0).await;
     journey.kapr("rollback deployment/api --yes", 0).await;
 
-    let result = journey.json("rollout deployment/api --limits cpu=40m --steps 100% --yes").await;
+    let result = journey.json("rollout deployment/api --limits cpu=40m --force --steps 100% --yes").await;
     assert!(result["throttling"]["percent"].is_u64(), "{result}");
 }
 

@@ -29,6 +29,9 @@ const MIN_CONTAINERS: usize = 2;
 /// Timelines keep fewer series than a recommendation, and read no raw samples. This many of their containers count as one.
 const TIMELINES_PER_CONTAINER: u64 = 6;
 
+/// Extremes are one point for each pod, so only the length of a query bounds their group, to 256 workloads.
+const EXTREMES_WEIGHT: usize = MAX_WEIGHT / 256;
+
 /// The workloads of a group have the same pattern for the suffix of their pod names.
 #[derive(Debug, Default)]
 pub(super) struct Group<'a> {
@@ -137,6 +140,10 @@ impl<'a> Member<'a> {
 
     /// In proportion to its points.
     fn weight(&self) -> usize {
+        if self.targets.iter().all(|(_, target)| target.has_only_extremes() && !target.figures.is_empty()) {
+            return EXTREMES_WEIGHT;
+        }
+
         let span = self.targets.iter().map(|(_, target)| target.span).fold(FULL_SPAN, Duration::max);
         let weight = (self.containers() as u64).saturating_mul(span.as_secs() * UNIT as u64) / FULL_SPAN.as_secs();
         let has_only_timelines = self.targets.iter().all(|(_, target)| target.has_only_timelines());

@@ -10,7 +10,7 @@ use super::peaks::IntervalPeaks;
 use super::risks::UsageShape;
 use super::target::RunningPod;
 use super::timeline::Timelines;
-use super::{Patterns, Peak, PeakSeries, Period, UsageHistory, UsageSummary, UsageTarget};
+use super::{Extremes, Patterns, Peak, PeakSeries, Period, UsageHistory, UsageSummary, UsageTarget};
 use crate::core::analysis::source::coverage::Coverage;
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -53,6 +53,7 @@ pub(super) struct ContainerUsage {
     /// See [`WorkloadUsage::cpu_covered`].
     pub cpu_covered: Duration,
     pub timelines: Timelines,
+    pub extremes: Extremes,
 }
 
 impl WorkloadUsage {
@@ -76,6 +77,11 @@ impl WorkloadUsage {
 
     pub(crate) fn container_names(&self) -> impl Iterator<Item = &String> {
         self.containers.keys()
+    }
+
+    /// By container.
+    pub(crate) fn into_extremes(self) -> BTreeMap<String, Extremes> {
+        self.containers.into_iter().map(|(name, usage)| (name, usage.extremes)).collect()
     }
 
     pub(crate) fn timelines(&self, container: &str) -> &Timelines {

@@ -1,4 +1,4 @@
-//! Usage history from Prometheus, for `recommend`, `plan --history`, `--require-history` and the follow-up check.
+//! Usage history from Prometheus, for `recommend`, the hazards, `plan --history`, `--require-history` and the follow-up check.
 //!
 //! The server only thins each series out to a point every five minutes, and kapr computes the statistics. A server
 //! decodes every sample once for each selector, and managed stores bill for that, so a query for each statistic would
@@ -9,6 +9,7 @@
 //! the `PromQL` of `queries`, and derives the figures again until none is. Then it drops the points.
 
 mod bursts;
+mod extremes;
 mod figures;
 mod group;
 mod history;
@@ -32,6 +33,7 @@ mod track;
 
 use std::time::Duration;
 
+pub use self::extremes::Extremes;
 pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
 pub(crate) use self::levels::is_busier;
@@ -40,8 +42,8 @@ pub(crate) use self::patterns::{HotPod, Patterns};
 pub use self::period::Period;
 pub use self::reader::UsageReader;
 pub(crate) use self::summary::{ChosenLevel, DailyThrottling, LastWeek, Recurrence, UsageSummary};
-pub(crate) use self::target::MemoryThreshold;
 pub use self::target::{Figure, UsageTarget};
+pub(crate) use self::target::{MAX_INGESTION_DELAY, MemoryThreshold};
 pub(crate) use self::timeline::{CPU_MARGIN, HOUR, INCIDENT_DELAY, MEMORY_MARGIN, Timeline, Timelines, WHOLE};
 pub use self::timeline::{Incident, Signal};
 
@@ -57,7 +59,7 @@ pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
 pub(crate) const RECENT: Duration = Duration::from_hours(6);
 
 /// Only the last week raises a request, and recent usage is compared with that of a week ago.
-const WEEK: Duration = Duration::from_hours(7 * 24);
+pub(crate) const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// With less data, a daily peak may be missing.
 pub(crate) const MIN_HISTORY: Duration = Duration::from_hours(24);

@@ -72,10 +72,12 @@ impl WorkloadPoints {
         last_steps
     }
 
-    /// The pods that have a working set.
+    /// The pods that have any usage.
     pub(super) fn measured_pods(&self) -> BTreeSet<&str> {
         let tracks = self.containers.values().filter_map(|points| points.tracks.get(&PodSeries::Peak(MEMORY)));
-        let current = self.containers.values().filter_map(|points| points.answers.get(&UsageQuery::CurrentSeries));
+        let of_pods = [UsageQuery::CurrentSeries, UsageQuery::Highest(MEMORY), UsageQuery::CpuNow];
+        let current =
+            self.containers.values().flat_map(|points| of_pods.iter().filter_map(|query| points.answers.get(query)));
         let names = tracks.flat_map(BTreeMap::keys).chain(current.flatten().map(|answer| &answer.pod));
         names.map(|name| &**name).collect()
     }

@@ -114,6 +114,8 @@ impl<'a> QueryWriter<'a> {
                 )
             }
             UsageQuery::CurrentSeries => self.select(MEMORY),
+            UsageQuery::Highest(metric) => self.by_pod(&self.over("max_over_time", metric, length)),
+            UsageQuery::CpuNow => self.by_pod(&self.cpu(|series| format!("rate({series}[{STEP}s])"))),
             UsageQuery::PageCache => self.by_workload("max", &self.over("max_over_time", CACHE, length)),
             UsageQuery::UncachedNow => {
                 let [working_set, files] = [MEMORY, ACTIVE_FILE].map(|metric| self.merged(&self.select(metric)));
@@ -148,8 +150,16 @@ impl<'a> QueryWriter<'a> {
             PodSeries::LimitSinceChildKill => return self.limit_since_child_kill(),
         };
         // Replicated servers and scrape jobs give a container several series.
-        let clusters = Vec::from_iter(BTreeSet::from(["cluster", &self.cluster_label])).join(",");
-        format!("max by ({},{clusters},id,name,cpu) ({expression})", self.pod_labels())
+        format!("max by ({},{},id,name,cpu) ({expression})", self.pod_labels(), self.cluster_labels())
+    }
+
+    fn cluster_labels(&self) -> String {
+        Vec::from_iter(BTreeSet::from(["cluster", &self.cluster_label])).join(",")
+    }
+
+    /// Like [`Self::merged`], but keeps the pods of different clusters apart.
+    fn by_pod(&self, expression: &str) -> String {
+        format!("max by ({},{}) ({expression})", self.pod_labels(), self.cluster_labels())
     }
 
     const fn length(&self) -> i64 {

@@ -66,6 +66,10 @@ pub(super) enum UsageQuery {
     },
     /// The working set of each container now, with all of its labels.
     CurrentSeries,
+    /// The highest sample of a metric for each pod.
+    Highest(&'static str),
+    /// The usage of each pod in the last five minutes.
+    CpuNow,
     /// The most page cache.
     PageCache,
     /// The highest working set without its file pages. Unlike the RSS, that includes `tmpfs` and shared memory.
@@ -121,6 +125,8 @@ impl UsageQuery {
             | Self::CpuOfShortRuns
             | Self::MemorySamples { .. }
             | Self::CurrentSeries
+            | Self::Highest(_)
+            | Self::CpuNow
             | Self::PageCache
             | Self::UncachedNow
             | Self::ThrottledShare
@@ -140,8 +146,10 @@ impl UsageQuery {
     pub(super) const fn signal(&self) -> &'static str {
         match self {
             Self::Points(series) | Self::OpenStep(series) => series.signal(),
+            Self::Highest(metric) => metric,
             Self::CpuBursts
             | Self::CpuOfShortRuns
+            | Self::CpuNow
             | Self::CpuStartup
             | Self::Minutes(Signal::CpuMean | Signal::CpuPeak | Signal::SteadyCpuPeak) => CPU,
             Self::Minutes(Signal::CpuPressure) => CPU_WAITING,

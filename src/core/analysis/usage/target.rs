@@ -13,7 +13,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::team_settings::percentiles::Percentiles;
 use crate::core::model::workload::WorkloadRef;
 
-const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
+pub(crate) const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
 
 /// What is wanted of a history. `UsageSummary` and `UsageHistory` describe the results.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -42,6 +42,11 @@ pub enum Figure {
     OomKills,
     ChildOomKills,
     Timeline(Signal),
+    /// This and the next three are those of `Extremes`.
+    HighestMemory,
+    HighestUncached,
+    HighestKilledLimit,
+    CpuNow,
 }
 
 #[derive(Clone, Debug)]
@@ -105,6 +110,16 @@ impl UsageTarget {
     pub fn for_history(workload: &WorkloadRef, span: Duration) -> Self {
         let figures = [Figure::MemoryPeak, Figure::CpuSamples, Figure::Restarts, Figure::OomKills];
         Self::new(&workload.namespace, PodNames::of(workload), span, figures.into())
+    }
+
+    /// Whether it is for the hazards of a decrease.
+    pub(super) fn has_only_extremes(&self) -> bool {
+        self.figures.iter().all(|figure| {
+            matches!(
+                figure,
+                Figure::HighestMemory | Figure::HighestUncached | Figure::HighestKilledLimit | Figure::CpuNow
+            )
+        })
     }
 
     /// Whether it is for `status --verify`.

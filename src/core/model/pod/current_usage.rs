@@ -1,4 +1,4 @@
-//! What containers use now. One sample is no history: it can warn, but it passes no check and yields no recommendation.
+//! What containers use now. One sample is no history: it can stop a decrease, but it passes no check and yields no recommendation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -114,6 +114,18 @@ impl CurrentUsage {
 
     fn samples(&self, slot: &Slot) -> impl Iterator<Item = u64> {
         self.0.get(&slot.container).into_iter().flat_map(BTreeMap::values).filter_map(|amounts| amounts.get(slot.key))
+    }
+
+    /// The usage without what `cache` gives for a container and a pod.
+    pub(crate) fn without_memory(&self, cache: impl Fn(&str, &str) -> u64) -> Self {
+        let mut usage = self.clone();
+        for (container, pods) in &mut usage.0 {
+            for (pod, amounts) in pods {
+                amounts.memory =
+                    amounts.memory.map(|used| Bytes::new(used.get().saturating_sub(cache(container, pod))));
+            }
+        }
+        usage
     }
 
     /// That of the busiest pod.

@@ -294,6 +294,8 @@ pub enum PodWarning {
     HpaLacksRequest(MissingRequest),
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
+    /// A VerticalPodAutoscaler that acts on running pods sets the limits of new ones, which the run raises.
+    VpaActive { name: String, mode: String },
     /// The pod belongs to an older template and will be replaced.
     OlderTemplate,
     /// The API server defaults this request from the new limit.
@@ -324,6 +326,7 @@ impl PodWarning {
             Self::HpaUnreachable(_) => "hpa-unreachable",
             Self::HpaLacksRequest(_) => "hpa-lacks-request",
             Self::VpaInitial { .. } => "vpa-initial",
+            Self::VpaActive { .. } => "vpa-active",
             Self::OlderTemplate => "older-template",
             Self::ServerAddsRequest { .. } => "server-adds-request",
             Self::ResizePending { .. } => "resize-pending",
@@ -351,6 +354,10 @@ impl fmt::Display for PodWarning {
             Self::VpaInitial { name } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode Initial gives new pods its own values")
             }
+            Self::VpaActive { name, mode } => write!(
+                f,
+                "VerticalPodAutoscaler {name:?} in mode {mode} gives new pods its own values, so they may lose the raise"
+            ),
             Self::OlderTemplate => f.write_str("belongs to an older template"),
             Self::ServerAddsRequest { container, key, value } => write!(
                 f,

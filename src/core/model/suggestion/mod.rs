@@ -92,6 +92,8 @@ pub(crate) enum Purpose {
     HoldForMerge,
     /// An `evict` of pods for which no surge is possible.
     WithoutSurge,
+    /// It repeats the user's command with `--force`, for workloads that a hazard has stopped.
+    Force,
 }
 
 impl Suggestion {
@@ -310,7 +312,9 @@ impl Suggestion {
                 && one.workloads().next().is_some()
                 && one.is_plain()
         };
-        let can_merge = takes_several(self) && takes_several(other) && self.verb == other.verb;
+        let force_alike =
+            self.purpose == Purpose::Force && other.purpose == Purpose::Force && self.flags == other.flags;
+        let can_merge = (force_alike || (takes_several(self) && takes_several(other))) && self.verb == other.verb;
         if can_merge {
             self.helm_upgrade = None;
             self.operands.extend(other.operands.iter().cloned());

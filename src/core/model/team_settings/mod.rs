@@ -242,13 +242,8 @@ impl TeamAnnotations {
     /// `template` has the workload's containers, also the injected ones.
     pub(crate) fn parse(&self, template: &ContainerResources) -> Result<TeamSettings, InvalidAnnotation> {
         let margin = |_, text: &str| parse_percent(text).map_err(str::to_owned);
-        let ignore = |origin, text: &str| match text {
-            "true" => Ok(Some(origin)),
-            "false" => Ok(None),
-            _ => Err(r#"expected "true" or "false""#.to_owned()),
-        };
         Ok(TeamSettings {
-            ignored_by: self.parse_one(IGNORE, ignore)?.flatten(),
+            ignored_by: self.ignored_by()?,
             min: self.minimums(template)?,
             max: self.parse_one(MAX, |origin, text| parse_maximums(origin, text, template))?,
             request_margin: self.parse_one(REQUEST_MARGIN, margin)?,
@@ -256,6 +251,20 @@ impl TeamAnnotations {
             cpu_percentile: self.percentile(CPU_PERCENTILE)?,
             memory_percentile: self.percentile(MEMORY_PERCENTILE)?,
         })
+    }
+
+    pub(crate) fn ignored_by(&self) -> Result<Option<Origin>, InvalidAnnotation> {
+        let parse = |origin, text: &str| match text {
+            "true" => Ok(Some(origin)),
+            "false" => Ok(None),
+            _ => Err(r#"expected "true" or "false""#.to_owned()),
+        };
+        Ok(self.parse_one(IGNORE, parse)?.flatten())
+    }
+
+    pub(crate) fn without_ignore(&self) -> Self {
+        let is_ignore = |entry: &&Entry| matches!(entry, Entry::Known { origin, .. } if origin.name == IGNORE);
+        Self(self.0.iter().filter(|entry| !is_ignore(entry)).cloned().collect())
     }
 
     /// An annotation that is missing or invalid leaves that of `fallback`.
@@ -295,7 +304,7 @@ impl TeamAnnotations {
         self.0.iter().filter_map(describe).collect()
     }
 
-    /// Values that a person has chosen apply in any case, so what they disregard is only a warning.
+    /// A sentence for each annotation that these values disregard. The hazards say which of them stop a run.
     pub(crate) fn disregarded_by(&self, template: &ContainerResources, values: &ContainerResources) -> Vec<String> {
         let settings = match self.parse(template) {
             Ok(settings) => settings,
@@ -324,7 +333,7 @@ impl TeamAnnotations {
         min.above(values).settings().map(describe).collect()
     }
 
-    fn minimums(&self, template: &ContainerResources) -> Result<Option<Minimums>, InvalidAnnotation> {
+    pub(crate) fn minimums(&self, template: &ContainerResources) -> Result<Option<Minimums>, InvalidAnnotation> {
         self.parse_one(MIN, |origin, text| Ok(Minimums { origin, values: parse_values(origin, text, template)? }))
     }
 }

@@ -89,6 +89,11 @@ pub struct TargetShift {
 /// The controller's default tolerance, in percent of the target.
 pub(crate) const TOLERANCE_PERCENT: u64 = 10;
 
+/// How many pods an HPA may run beyond the `usual` ones before they count as added. Both have the unit `one_pod`.
+pub(crate) fn pod_noise(usual: u64, one_pod: u64) -> u64 {
+    (usual.saturating_mul(TOLERANCE_PERCENT) / 100).max(one_pod / 2)
+}
+
 impl fmt::Display for Hpa {
     /// The object that the user would edit.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -261,6 +266,18 @@ impl Hpa {
             };
             (before != after).then_some((target, shift))
         })
+    }
+
+    /// The replicas for this target at today's load, if the `pods` had other values. `None` if the load is unknown.
+    pub(crate) fn replicas_with(
+        &self,
+        target: &UtilizationTarget,
+        pods: &[&PodView],
+        resources_of: impl Fn(&str, &ContainerView) -> Resources,
+    ) -> Option<u64> {
+        let now = pods.iter().map(|pod| target.total_request(pod, |_, view| view.desired)).sum();
+        let then = pods.iter().map(|pod| target.total_request(pod, &resources_of)).sum();
+        Some(self.desired_replicas(target.percent, target.current_percent?, now, then))
     }
 
     /// The desired replicas for this target alone, by the HPA controller's formula, if the pod's total request changes

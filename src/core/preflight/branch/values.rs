@@ -14,6 +14,7 @@ use crate::core::record::standing::timeline::ValueTimelines;
 
 /// The requests and limits that a workload's source renders at each commit.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the branch")]
 pub struct BranchValues {
     /// At the merge base of HEAD and the deployed branch.
     pub base: ContainerResources,
@@ -39,6 +40,8 @@ pub struct BranchValues {
     pub outside_containers: Vec<ResourceChange>,
     /// HEAD is not part of the deployed branch.
     pub has_own_commits: bool,
+    /// Only commits of `commit --revert` change the workload's files.
+    pub is_revert: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
     /// Set if the branch changes the HPAs. They have no status.

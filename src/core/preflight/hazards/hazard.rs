@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::mem::{Discriminant, discriminant};
 
-use super::{Objection, Response, Write, WritePath};
+use jiff::Timestamp;
+
+use super::{Excuse, Objection, Response, Write, WritePath};
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::{PodView, QosClass};
 use crate::core::model::recommendation::revision::Revision;
@@ -12,7 +15,7 @@ use crate::core::model::suggestion::template_change::TemplateChange;
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::runtime::{HeapCheck, format_safe_limit};
-use crate::core::record::journal::{Denial, KeptValue};
+use crate::core::record::journal::{Denial, Harm, KeptValue};
 
 const MAX_NAMES: usize = 3;
 
@@ -23,6 +26,9 @@ pub struct Hazard {
     pub evidence: Evidence,
     /// The same write raises another value.
     pub is_beside_increase: bool,
+    /// Nobody has asked for the value. It returns because a run is superseded.
+    pub is_taken_back: bool,
+    pub excuse: Option<Excuse>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -32,6 +38,8 @@ pub enum Evidence {
         check: Box<HeapCheck>,
         /// It exceeds the limit, and is known to be in effect.
         is_certain: bool,
+        /// It equals the limit, does not follow it, and is known to be in effect.
+        fills_limit: bool,
         /// It was smaller when a run changed the limit to or from this amount.
         has_grown: bool,
         /// A running pod gets the limit.
@@ -45,13 +53,16 @@ pub enum Evidence {
         limit: u64,
         /// It came after the confirmation, and at a higher limit than the new one.
         is_new: bool,
+        /// The time of the last kill, if that is within the last week.
+        recent: Option<Timestamp>,
     },
-    /// A denied run had an OOM kill at this memory limit, which is not below the new one.
+    /// A run of the last week has seen an OOM kill at this memory limit, which is not below the new one.
     KilledInRun {
         run: u32,
         limit: u64,
+        at: Timestamp,
     },
-    /// A denied run had this value.
+    /// A denied run had this value, or a higher amount that was too low already.
     Failed {
         revision: Revision,
         denial: Box<Denial>,
@@ -71,8 +82,13 @@ pub enum Evidence {
         is_since_confirmation: bool,
     },
     NotAdmitted(Objection),
+    /// Any other known harm.
+    Known {
+        harm: Harm,
+        text: String,
+    },
+    /// A usage that does no harm by itself: above a request, near a limit, or page cache.
     Usage(String),
-    BelowMinimum(String),
     NotChecked(String),
 }
 
@@ -80,20 +96,35 @@ pub enum Evidence {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct HazardId {
     slot: Slot,
-    kind: std::mem::Discriminant<Evidence>,
+    kind: Discriminant<Evidence>,
+    harm: Option<Discriminant<Harm>>,
 }
 
 impl Hazard {
     pub(crate) fn id(&self) -> HazardId {
-        HazardId { slot: self.value.slot.clone(), kind: std::mem::discriminant(&self.evidence) }
+        let harm = self.harm().as_ref().map(discriminant);
+        HazardId { slot: self.value.slot.clone(), kind: discriminant(&self.evidence), harm }
     }
 
-    pub(crate) fn is_usage_above(&self, value: &Setting) -> bool {
-        self.value == *value && matches!(self.evidence, Evidence::Usage(_))
+    pub(crate) const fn is_about_usage(&self) -> bool {
+        matches!(self.evidence, Evidence::Usage(_) | Evidence::Known { harm: Harm::Usage | Harm::Peak { .. }, .. })
+    }
+
+    /// Whether it is a denial of a higher amount than the value's.
+    pub(super) fn is_below_failure(&self) -> bool {
+        matches!(&self.evidence, Evidence::Failed { denial, .. } if !denial.target.has(&self.value))
     }
 
     /// What removes a hazard that can stop a write.
     pub(crate) fn remedy(&self, workload: &WorkloadRef) -> Option<Hint> {
+        if self.is_taken_back {
+            let key = self.value.slot.key;
+            let resume = command("resume", workload);
+            return Some(hint![
+                format!("to keep the higher {key}, add it to this run, or finish its own run: "),
+                resume
+            ]);
+        }
         if let Evidence::Failed { revision, .. } = &self.evidence {
             return Some(hint!["to try it again: ", command("allow", workload).operand(revision)]);
         }
@@ -129,8 +160,8 @@ impl Hazard {
             | Evidence::KilledInRun { .. }
             | Evidence::Failed { .. }
             | Evidence::RaisedOnPods { .. }
+            | Evidence::Known { .. }
             | Evidence::Usage(_)
-            | Evidence::BelowMinimum(_)
             | Evidence::NotChecked(_) => None,
         }
     }
@@ -155,6 +186,7 @@ impl Hazard {
     /// The hazard, and what the path does about it.
     pub(crate) fn warning(&self, path: WritePath) -> String {
         match self.response(path) {
+            Response::Warn if self.excuse == Some(Excuse::Forced) => format!("{self} (overridden by --force)"),
             Response::Warn | Response::Refuse => self.to_string(),
             Response::Stop => format!("{self}; that may be a hotfix, so only a person can confirm this run"),
             Response::LeavePod => format!("{self}; the run leaves such a pod alone"),
@@ -231,16 +263,17 @@ impl fmt::Display for Hazard {
                     "container {container} was OOM-killed at {key} {killed} in {pods}; {new} is likely to fail too"
                 )
             }
-            Evidence::KilledInRun { run, limit } => {
+            Evidence::KilledInRun { run, limit, .. } => {
                 let (new, killed) = key.display_pair(self.value.amount, *limit);
                 write!(
                     f,
-                    "container {container} was OOM-killed at {key} {killed} in run {run}, whose revision is denied; \
-                     {new} is likely to fail too"
+                    "container {container} was OOM-killed at {key} {killed}, as run {run} shows; {new} is likely to fail too"
                 )
             }
             Evidence::Failed { denial, .. } => {
-                write!(f, "run {} has denied {}: {}", denial.run, format_values(&denial.target), denial.cause)
+                let lower =
+                    if self.is_below_failure() { format!(", and {key} {new} is even lower") } else { String::new() };
+                write!(f, "run {} has denied {}{lower}: {}", denial.run, format_values(&denial.target), denial.cause)
             }
             Evidence::RaisedInTemplate { before, amount, is_since_confirmation } => {
                 let [before, amount] =
@@ -266,7 +299,7 @@ impl fmt::Display for Hazard {
             Evidence::NotAdmitted(Objection { values, objection }) => {
                 write!(f, "with {}, {objection}", format_values(values))
             }
-            Evidence::Usage(text) | Evidence::BelowMinimum(text) | Evidence::NotChecked(text) => f.write_str(text),
+            Evidence::Known { text, .. } | Evidence::Usage(text) | Evidence::NotChecked(text) => f.write_str(text),
         }
     }
 }

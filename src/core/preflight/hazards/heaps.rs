@@ -20,6 +20,7 @@ pub(super) fn find(limit: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evi
     let evidence = checks.into_iter().map(|check| Evidence::Heap {
         check: Box::new(check.clone()),
         is_certain: check.is_refused(all),
+        fills_limit: check.fills_limit(all),
         has_grown: recorded.is_some_and(|then| Some(then) < check.heap.max.bytes()),
         is_in_place,
         deploy: check

@@ -5,34 +5,44 @@
 //!
 //! For example, a memory limit goes from 900Mi to 400Mi, and `-Xmx` has grown from 200m to 600m since a run had that
 //! limit. That is one hazard. `adopt` refuses it, `rollback` keeps the higher limit, and `commit` warns.
+//!
+//! Some hazards are known harm (`Hazard::harm`). They stop a run or an adoption, unless they have an `Excuse`.
 
+mod annotations;
+mod autoscalers;
+mod excuse;
 mod failures;
 mod hazard;
 mod heaps;
 mod kills;
 mod raises;
+mod refusal;
 mod response;
+mod usage;
 mod write;
 
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-pub(crate) use self::failures::highest_killed_limit;
+pub(crate) use self::excuse::{Excuse, overrides};
+pub(crate) use self::failures::{Past, highest_killed_limit, suspected_amounts};
 pub(crate) use self::hazard::{Evidence, Hazard};
 pub(crate) use self::hazard::{HazardId, describe_kept, kept_values, warnings};
 pub(crate) use self::kills::was_killed_since;
 pub(crate) use self::raises::{Seen, confirm, is_raised_since_confirmation};
+pub(crate) use self::refusal::Refusal;
 pub(crate) use self::response::{Response, WritePath};
 pub(crate) use self::write::Write;
 use super::next_pod::AdmissionObjection;
-use super::recommender::with_injected;
 use super::runtime::HeapCheck;
+use crate::core::analysis::usage::Extremes;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting};
 use crate::core::model::team_settings::TeamAnnotations;
 use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::hpa::Hpa;
 use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::journal::{Denial, RunSummary};
 
@@ -59,6 +69,9 @@ pub(crate) struct Facts<'a> {
 pub struct Readings {
     pub heaps: Vec<HeapCheck>,
     pub usage: CurrentUsage,
+    /// Those of the last week, by container.
+    pub history: BTreeMap<String, Extremes>,
+    pub hpas: Vec<Hpa>,
     /// Those of the workload and of its namespace.
     pub annotations: Option<TeamAnnotations>,
     pub objections: Vec<Objection>,
@@ -81,14 +94,17 @@ pub struct Wanted {
     pub usage: bool,
     pub annotations: bool,
     pub admission: bool,
+    pub hpas: bool,
 }
 
 impl Wanted {
-    pub(crate) const NOTHING: Self = Self { heaps: false, usage: false, annotations: false, admission: false };
+    pub(crate) const NOTHING: Self =
+        Self { heaps: false, usage: false, annotations: false, admission: false, hpas: false };
     pub(crate) const HEAPS: Self = Self { heaps: true, ..Self::NOTHING };
     /// For a step of a run, whose start has asked for the others.
     pub(crate) const STEP: Self = Self { usage: true, ..Self::HEAPS };
-    pub(crate) const ALL: Self = Self { heaps: true, usage: true, annotations: true, admission: true };
+    /// All that an undo or an output needs.
+    pub(crate) const ALL: Self = Self { heaps: true, usage: true, annotations: true, admission: true, hpas: false };
 }
 
 /// The hazards of a write, with those of a memory limit last.
@@ -104,37 +120,34 @@ pub(crate) fn hazards(write: &Write, facts: &Facts<'_>) -> Vec<Hazard> {
             evidence.extend(not_checked.drain(..).map(Evidence::NotChecked));
             evidence.extend(against_decrease(&value, write, facts));
         }
-        let is_beside_increase = write.has_increase;
-        found.extend(evidence.into_iter().map(|evidence| Hazard {
-            value: value.clone(),
-            evidence,
-            is_beside_increase,
-        }));
+        for evidence in evidence {
+            let hazard = Hazard {
+                value: value.clone(),
+                evidence,
+                is_beside_increase: write.has_increase,
+                is_taken_back: write.taken_back.has(&value),
+                excuse: None,
+            };
+            found.push(Hazard { excuse: hazard.excuse_in(facts.runs), ..hazard });
+        }
     }
     found
 }
 
 fn against_decrease(value: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evidence> {
-    let Readings { usage, annotations, objections, .. } = facts.readings;
     let mut evidence = failures::find(value, write, facts);
 
     if value.slot.key == ResourceKey::LimitsMemory {
         let is_kill_named = evidence.iter().any(|known| failures::is_kill(known, value));
-        let kill = kills::find(value, facts)
-            .filter(|kill| !is_kill_named || matches!(kill, Evidence::Killed { is_new: true, .. }));
-        evidence.extend(kill);
+        evidence.extend(kills::find(value, facts).filter(|kill| !is_kill_named || kills::is_recent(kill)));
         evidence.extend(heaps::find(value, write, facts));
     }
+    evidence.extend(annotations::find(value, write, facts));
+    evidence.extend(autoscalers::find(value, write, facts));
 
-    if let Some(annotations) = annotations {
-        let containers = with_injected(&facts.workload.template, facts.pods.iter().copied());
-        let alone = [value.clone()].into_iter().collect();
-        evidence.extend(annotations.pin_violations(&containers, &alone).into_iter().map(Evidence::BelowMinimum));
-    }
-
-    let objections = objections.iter().filter(|objection| objection.values.has(value));
+    let objections = facts.readings.objections.iter().filter(|objection| objection.values.has(value));
     evidence.extend(objections.cloned().map(Evidence::NotAdmitted));
-    evidence.extend(usage.excess(value).map(Evidence::Usage));
+    evidence.extend(usage::find(value, facts));
     evidence
 }
 

@@ -33,12 +33,9 @@ pub(crate) fn confirm(
     let mut template = workload.template.clone();
     let mut on_pods = replicas.iter().map(|pod| pod.desired_of(target.keys())).collect::<Vec<_>>();
     // The process of a superseded run may still resize pods, and its adoption is undone.
-    if let Some(run) = record.active() {
-        on_pods.extend(run.distinct_baselines());
-
-        if run.adoption.is_some() {
-            template = ContainerResources::highest([&template, &run.started.template]);
-        }
+    on_pods.extend(record.unpassed().into_iter().flat_map(Run::distinct_baselines));
+    if let Some(run) = record.active().filter(|run| run.adoption.is_some()) {
+        template = ContainerResources::highest([&template, &run.started.template]);
     }
 
     let mut pods = ContainerResources::highest(&on_pods);

@@ -1,6 +1,6 @@
 //! The table that says what each path does about a hazard. docs/reference/runs.md has it for users.
 
-use super::{Evidence, Hazard};
+use super::{Evidence, Excuse, Hazard};
 use crate::core::preflight::next_pod::AdmissionObjection;
 
 /// How a write comes about.
@@ -42,14 +42,26 @@ impl Hazard {
         use Evidence as E;
         use WritePath as P;
 
+        let is_judged = self.excuse.is_none();
+        let is_known_harm = is_judged && self.harm().is_some();
         match (path, &self.evidence) {
+            (P::Start | P::Continue | P::Persist, _) if self.excuse == Some(Excuse::Forced) => Response::Warn,
+            (P::Start | P::Persist, _) if is_known_harm => Response::Refuse,
+            // A kill at the new limit fails the run instead, which denies the value.
+            (P::Continue, E::Killed { is_new: false, .. } | E::KilledInRun { .. }) => Response::Warn,
+            (P::Continue, _) if is_known_harm => Response::RollBack,
+            // These hold for an increase and for a revert too.
             (P::Start, E::Heap { is_certain: true, is_in_place: true, .. })
-            | (P::Start | P::Persist, E::Heap { is_certain: true, has_grown: true, .. })
-            | (P::Undo { returns_to_run: true } | P::DeployUndo { returns_to_run: true }, E::Failed { .. }) => {
+            | (P::Start | P::Persist, E::Heap { is_certain: true, has_grown: true, .. }) => Response::Refuse,
+            (P::Undo { returns_to_run: true } | P::DeployUndo { returns_to_run: true }, E::Failed { .. })
+                if !self.is_below_failure() =>
+            {
                 Response::Refuse
             }
             // The increase may be what the value lacked.
-            (P::Start, E::Failed { is_blamed: true, .. }) if !self.is_beside_increase => Response::Refuse,
+            (_, E::Failed { .. }) if self.is_beside_increase => Response::Warn,
+            (P::Start | P::Persist, E::Failed { is_blamed: true, .. }) if is_judged => Response::Refuse,
+            (P::Start, E::Failed { is_blamed: true, .. }) if !self.is_below_failure() => Response::Refuse,
             (P::Continue | P::Persist, E::RaisedInTemplate { is_since_confirmation: true, .. }) => Response::Stop,
             (P::Continue, E::RaisedOnPods { is_since_confirmation: true, .. }) => Response::LeavePod,
             (P::Continue, E::Heap { is_certain: true, has_grown: true, .. } | E::Killed { is_new: true, .. }) => {

@@ -8,9 +8,10 @@ use super::*;
 use crate::core::analysis::evaluators::{cpu_throttling, memory_headroom};
 use crate::core::model::pod::ContainerTermination;
 use crate::core::model::team_settings::Holder;
+use crate::core::model::workload::hpa::UtilizationTarget;
 use crate::core::preflight::next_pod::Object;
 use crate::core::preflight::runtime::{ConfigMaps, heaps_at_next_start};
-use crate::core::record::journal::{Append, Confirmed, Entry, Record, RunStarted};
+use crate::core::record::journal::{Append, Confirmed, Entry, Judgement, Nature, Record, RunStarted};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::startup::StartupFailure;
 use crate::core::testing::{self, containers};
@@ -41,6 +42,8 @@ struct Scene {
     confirmed: Option<Confirmed>,
     denied: BTreeMap<String, Denial>,
     readings: Readings,
+    judgement: Judgement,
+    now: Timestamp,
 }
 
 fn app(values: &str) -> ContainerResources {
@@ -64,6 +67,8 @@ impl Scene {
             }),
             denied: BTreeMap::new(),
             readings: Readings::default(),
+            judgement: Judgement { nature: Nature::Decrease, ..Judgement::default() },
+            now: Timestamp::constant(1200, 0),
         }
     }
 
@@ -72,7 +77,7 @@ impl Scene {
     }
 
     fn of_older_record(self) -> Self {
-        Self { confirmed: None, ..self }
+        Self { confirmed: None, judgement: Judgement::default(), ..self }
     }
 
     fn with_heap(mut self, variable: &str, option: &str) -> Self {
@@ -121,7 +126,40 @@ impl Scene {
     }
 
     fn with_usage(mut self) -> Self {
-        self.readings.usage.add("app", "web-0", testing::parse_resources("requests.memory=555Mi").requests);
+        let usage = testing::parse_resources("requests.cpu=700m,requests.memory=555Mi").requests;
+        self.readings.usage.add("app", "web-0", usage);
+        self
+    }
+
+    /// In mebibytes, with and without page cache.
+    fn with_peak(mut self, working_set: u64, uncached: u64) -> Self {
+        let [working_sets, uncached] = [working_set, uncached].map(|amount| [("web-0".into(), amount * MIB)].into());
+        self.readings.history.insert("app".to_owned(), Extremes { working_sets, uncached, ..Extremes::default() });
+        self
+    }
+
+    fn with_kill_in_history(mut self, limit: u64) -> Self {
+        self.readings.history.entry("app".to_owned()).or_default().killed_limit = Some(limit * MIB);
+        self
+    }
+
+    /// One pod runs at this percentage of its request, and the target is 80%.
+    fn with_hpa(mut self, current_percent: Option<u64>) -> Self {
+        let target = UtilizationTarget { key: ResourceKey::RequestsCpu, container: None, percent: 80, current_percent };
+        let hpa = Hpa { targets: vec![target], replicas: 1, min_replicas: 1, max_replicas: 20, ..Hpa::default() };
+        self.readings.hpas.push(hpa);
+        self
+    }
+
+    fn a_week_later(self) -> Self {
+        Self { now: Timestamp::constant(1200 + 7 * 24 * 3600, 0), ..self }
+    }
+
+    /// The run was started with `--force` for the hazards that the scene has so far.
+    fn forced(mut self) -> Self {
+        let mut found = self.hazards();
+        found.iter_mut().for_each(Hazard::force);
+        self.judgement.overrides = overrides(&found, CONFIRMED_AT);
         self
     }
 
@@ -142,11 +180,11 @@ impl Scene {
 
     fn hazards(&self) -> Vec<Hazard> {
         let confirmed = self.confirmed.clone();
-        let started =
-            RunStarted { target: self.values.clone(), template: app(HIGH), confirmed, ..testing::run_started() };
+        let (target, judgement) = (self.values.clone(), self.judgement.clone());
+        let started = RunStarted { target, template: app(HIGH), confirmed, judgement, ..testing::run_started() };
         let append = Append::new(CONFIRMED_AT, String::new(), vec![Entry::RunStarted(Box::new(started))]);
         let record = Record::default().append(append).unwrap();
-        let now = Timestamp::constant(1200, 0);
+        let now = self.now;
 
         let mut seen = Seen::at_confirmation(record.run.as_ref().unwrap());
         seen.amounts.pods = app(HIGH);
@@ -211,7 +249,9 @@ fn changed() -> AdmissionObjection {
 
 const ONLY_WARNINGS: [Response; 9] = [Warn; 9];
 const ONLY_TO_RUN: [Response; 9] = [Warn, Warn, Warn, Warn, Refuse, Warn, Refuse, Warn, Warn];
-const BLAMED: [Response; 9] = [Refuse, Warn, Warn, Warn, Refuse, Warn, Refuse, Warn, Warn];
+const KNOWN_HARM: [Response; 9] = [Refuse, RollBack, Refuse, Warn, Warn, Warn, Warn, Warn, Warn];
+const EARLIER_KILL: [Response; 9] = [Refuse, Warn, Refuse, Warn, Warn, Warn, Warn, Warn, Warn];
+const BLAMED: [Response; 9] = [Refuse, Warn, Refuse, Warn, Refuse, Warn, Refuse, Warn, Warn];
 
 #[rstest]
 #[case::grown_heap(Scene::new().with_grown_heap(), [Refuse, RollBack, Refuse, KeepValue, KeepValue, Refuse, Refuse, Warn, Warn])]
@@ -222,10 +262,22 @@ const BLAMED: [Response; 9] = [Refuse, Warn, Warn, Warn, Refuse, Warn, Refuse, W
 #[case::heap_and_an_older_record(Scene::new().with_grown_heap().of_older_record(), [Refuse, Warn, Warn, Warn, Warn, Warn, Warn, Warn, Warn])]
 #[case::tight_heap(Scene::new().with_heap("JAVA_TOOL_OPTIONS", "-Xmx390m"), ONLY_WARNINGS)]
 #[case::heap_that_may_not_be_in_effect(Scene::new().with_heap("JAVA_OPTS", "-Xmx600m"), ONLY_WARNINGS)]
-#[case::new_kill(Scene::new().with_kill(1100), [Warn, RollBack, Warn, Warn, Warn, Warn, Warn, Warn, Warn])]
-#[case::older_kill(Scene::new().with_kill(900), ONLY_WARNINGS)]
+#[case::heap_that_fills_the_limit(Scene::new().with_heap("JAVA_TOOL_OPTIONS", "-Xmx400m"), KNOWN_HARM)]
+#[case::heap_that_follows_the_limit(Scene::new().with_heap("JAVA_TOOL_OPTIONS", "-XX:MaxRAMPercentage=100"), ONLY_WARNINGS)]
+#[case::new_kill(Scene::new().with_kill(1100), KNOWN_HARM)]
+#[case::older_kill(Scene::new().with_kill(900), EARLIER_KILL)]
+#[case::kill_before_last_week(Scene::new().with_kill(900).a_week_later(), ONLY_WARNINGS)]
+#[case::kill_in_the_history(Scene::new().with_kill_in_history(400), KNOWN_HARM)]
 #[case::kill_and_an_older_record(Scene::new().of_older_record().with_kill(1100), ONLY_WARNINGS)]
-#[case::kill_in_a_run(Scene::new().with_denial("limits.memory=450Mi", killed()), ONLY_WARNINGS)]
+#[case::below_a_denied_limit(
+    Scene::new().with_denial("limits.memory=450Mi", killed()).a_week_later(),
+    [Refuse, Warn, Refuse, Warn, Warn, Warn, Warn, Warn, Warn]
+)]
+#[case::denied_beside_an_unchanged_value(
+    Scene::new().writing("limits.cpu=300m").with_denial("limits.cpu=300m,requests.cpu=200m", throttled()),
+    BLAMED
+)]
+#[case::denied_although_forced(Scene::new().writing("limits.cpu=300m").with_denial("limits.cpu=300m", throttled()).forced(), BLAMED)]
 #[case::raised_template(Scene::new().with_raised_template(), [Warn, Stop, Stop, Warn, Warn, Warn, Warn, Warn, Warn])]
 #[case::raised_template_and_an_older_record(
     Scene::new().with_raised_template().of_older_record(),
@@ -235,19 +287,30 @@ const BLAMED: [Response; 9] = [Refuse, Warn, Warn, Warn, Refuse, Warn, Refuse, W
 #[case::raised_pod_and_an_older_record(Scene::new().with_raised_pod().of_older_record(), ONLY_WARNINGS)]
 #[case::rejected(Scene::new().with_objection(rejected()), [Warn, Warn, Warn, KeepValue, KeepValue, Refuse, Refuse, Warn, Warn])]
 #[case::changed_by_admission(Scene::new().with_objection(changed()), ONLY_WARNINGS)]
-#[case::killed_beside_other_values(Scene::new().with_denial("limits.memory=400Mi,requests.cpu=100m", killed()), BLAMED)]
+#[case::killed_beside_other_values(Scene::new().with_denial("limits.memory=400Mi,requests.cpu=100m", killed()).a_week_later(), BLAMED)]
 #[case::throttled_beside_other_values(
     Scene::new().writing("limits.cpu=300m").with_denial("limits.cpu=300m,limits.memory=400Mi", throttled()),
     BLAMED
 )]
-#[case::failed_beside_an_increase(Scene::new().writing("limits.memory=400Mi,requests.cpu=1").with_denial(LOW, killed()), ONLY_TO_RUN)]
+#[case::failed_beside_an_increase(Scene::new().writing("limits.memory=400Mi,requests.cpu=1").with_denial(LOW, killed()).a_week_later(), ONLY_TO_RUN)]
 #[case::failed_for_another_reason(Scene::new().with_denial(LOW, throttled()), ONLY_TO_RUN)]
 #[case::crashed_together_with_another_value(
     Scene::new().with_denial("limits.memory=400Mi,requests.cpu=100m", crashed("app", "exited with code 1")),
     ONLY_TO_RUN
 )]
-#[case::usage(Scene::new().with_usage(), ONLY_WARNINGS)]
-#[case::minimum(Scene::new().with_minimum(), ONLY_WARNINGS)]
+#[case::memory_usage(Scene::new().with_usage(), KNOWN_HARM)]
+#[case::usage_that_is_page_cache(Scene::new().with_usage().with_peak(555, 100), ONLY_WARNINGS)]
+#[case::peak(Scene::new().with_peak(555, 401), KNOWN_HARM)]
+#[case::cpu_usage(Scene::new().writing("limits.cpu=600m").with_usage(), KNOWN_HARM)]
+#[case::usage_above_a_request(Scene::new().writing("requests.memory=400Mi").with_usage(), ONLY_WARNINGS)]
+#[case::minimum(Scene::new().with_minimum(), KNOWN_HARM)]
+#[case::more_pods(Scene::new().writing("requests.cpu=50m").with_hpa(Some(80)), KNOWN_HARM)]
+#[case::forced_usage(Scene::new().with_usage().forced(), ONLY_WARNINGS)]
+#[case::forced_kill(Scene::new().with_kill(900).forced(), ONLY_WARNINGS)]
+#[case::kill_after_force(Scene::new().with_kill(900).forced().with_kill(1100), KNOWN_HARM)]
+#[case::higher_peak_after_force(Scene::new().with_peak(450, 450).forced().with_peak(800, 800), KNOWN_HARM)]
+#[case::forced_minimum(Scene::new().with_minimum().forced(), ONLY_WARNINGS)]
+#[case::forced_pods(Scene::new().writing("requests.cpu=50m").with_hpa(Some(80)).forced(), ONLY_WARNINGS)]
 #[case::not_checked(Scene::new().with_unread_fact(), ONLY_WARNINGS)]
 fn each_hazard_has_one_response_on_each_path(#[case] scene: Scene, #[case] expected: [Response; 9]) {
     let found = scene.hazards();
@@ -259,6 +322,12 @@ fn each_hazard_has_one_response_on_each_path(#[case] scene: Scene, #[case] expec
 #[rstest]
 #[case::nothing_holds(Scene::new())]
 #[case::heap_fits(Scene::new().with_heap("JAVA_TOOL_OPTIONS", "-Xmx200m"))]
+#[case::peak_fits(Scene::new().with_peak(400, 400))]
+#[case::peak_that_is_page_cache(Scene::new().with_peak(555, 100))]
+#[case::above_a_killed_limit(Scene::new().with_kill_in_history(399))]
+#[case::no_added_pod(Scene::new().writing("requests.cpu=50m").with_hpa(Some(20)))]
+#[case::unknown_load(Scene::new().writing("requests.cpu=50m").with_hpa(None))]
+#[case::above_a_denied_amount(Scene::new().writing("limits.cpu=301m").with_denial("limits.cpu=300m", throttled()))]
 #[case::an_increase(Scene::new().writing("limits.memory=1Gi").with_kill(1100).with_minimum().with_unread_fact())]
 #[case::raised_to_less_than_the_new_value(Scene::new().writing("limits.memory=2Gi").with_raised_template().with_raised_pod())]
 #[case::another_value_was_raised(Scene::new().writing("requests.cpu=100m").with_raised_template().with_raised_pod())]
@@ -282,8 +351,9 @@ fn a_kill_in_a_denied_run_speaks_against_lower_limits(
 ) {
     let found = Scene::new().with_denial(&format!("limits.memory={limit}Mi"), cause).hazards();
 
-    let expected = is_named.then_some(Evidence::KilledInRun { run: 4, limit: limit * MIB });
-    assert_eq!(found.into_iter().map(|hazard| hazard.evidence).collect::<Vec<_>>(), Vec::from_iter(expected));
+    let kills = found.into_iter().map(|hazard| hazard.evidence).filter(|one| !matches!(one, Evidence::Failed { .. }));
+    let expected = is_named.then_some(Evidence::KilledInRun { run: 4, limit: limit * MIB, at: CONFIRMED_AT });
+    assert_eq!(kills.collect::<Vec<_>>(), Vec::from_iter(expected));
 }
 
 #[rstest]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, restrict_to_keys};
+use crate::core::preflight::taken_back::TakenBack;
 use crate::core::record::journal::{PodDisposition, Run};
 use crate::core::record::standing::{lowered, raised};
 
@@ -20,6 +21,10 @@ pub struct Write {
     pub replaced: ContainerResources,
     /// A value goes up on the pods or, if none goes down there, anywhere else.
     pub has_increase: bool,
+    /// Those of the values that return to their amounts from before a superseded run.
+    pub taken_back: ContainerResources,
+    /// Only a selector has chosen the workload.
+    pub is_by_selector: bool,
 }
 
 impl Write {
@@ -38,7 +43,15 @@ impl Write {
         let raises_others = lowered_in_place.is_empty() && !raised(values, others).is_empty();
         let has_increase = raises_others || !raised(values, &on_pods).is_empty();
         let for_template = if others.is_empty() { ContainerResources::new() } else { values.clone() };
-        Self { values: values.clone(), lowered, lowered_in_place, for_template, replaced, has_increase }
+        Self {
+            values: values.clone(),
+            lowered,
+            lowered_in_place,
+            for_template,
+            replaced,
+            has_increase,
+            ..Self::default()
+        }
     }
 
     /// The steps of a recorded run, including those that are done.
@@ -48,8 +61,9 @@ impl Write {
                 || run.pods.get(&pod.uid).is_some_and(|pod| pod.disposition == PodDisposition::Foreign)
         };
         let resized = replicas.iter().copied().filter(|pod| !is_left_alone(pod));
-        let write = Self::new(&run.started.target, resized, &run.distinct_baselines());
-        Self { for_template: ContainerResources::new(), ..write }
+        let taken_back = TakenBack::by(&run.started.target, run, replicas);
+        let write = Self::new(&taken_back.with(&run.started.target), resized, &run.distinct_baselines());
+        Self { for_template: ContainerResources::new(), taken_back: taken_back.values, ..write }
     }
 
     pub(crate) fn lowered_in_template(&self) -> ContainerResources {

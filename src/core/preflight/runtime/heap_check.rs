@@ -87,20 +87,27 @@ impl HeapCheck {
         self.before.is_none_or(|before| self.after < before)
     }
 
-    /// Whether the limit decreases to below an explicit heap size. A container with settings for several runtimes only
-    /// gets a warning, because it is unknown which of them it runs, and so does a setting that may not be in effect.
+    /// Whether the limit decreases to below an explicit heap size.
     pub(crate) fn is_refused(&self, checks: &[Self]) -> bool {
+        self.verdict() == HeapVerdict::TooSmall && self.is_lowered() && self.is_in_effect(checks)
+    }
+
+    /// Whether the limit decreases to exactly a fixed heap size, which leaves nothing for the rest of the process.
+    pub(crate) fn fills_limit(&self, checks: &[Self]) -> bool {
+        let is_fixed = !self.heap.changes_with_limit();
+        is_fixed && self.heap.max.bytes() == Some(self.after) && self.is_lowered() && self.is_in_effect(checks)
+    }
+
+    /// A container with settings for several runtimes only gets a warning, because it is unknown which of them it runs,
+    /// and so does a setting that may not be in effect.
+    fn is_in_effect(&self, checks: &[Self]) -> bool {
         let is_other_runtime = |other: &Self| {
             let is_known = other.heap.is_certain() && !matches!(other.heap.max, MaxHeap::Unknown(_));
             // A script that runs Node.js without options casts no doubt on another runtime's setting.
             let is_assumed = other.heap.setting == NODE_DEFAULT;
             is_known && !is_assumed && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
-        self.verdict() == HeapVerdict::TooSmall
-            && self.is_lowered()
-            && !self.heap.is_default()
-            && self.heap.is_certain()
-            && !checks.iter().any(is_other_runtime)
+        !self.heap.is_default() && self.heap.is_certain() && !checks.iter().any(is_other_runtime)
     }
 
     /// Set unless the heap is known to fit the limit with room to spare.

@@ -10,6 +10,8 @@ use super::{Run, RunStarted, Stage};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::standing::lowered;
+use crate::core::record::startup::StartupCheck;
 
 /// The containers of a run's target, as they were when the user confirmed it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -62,6 +64,13 @@ impl RunStarted {
 }
 
 impl Run {
+    /// Whether only its persistence is left. A decrease has not passed while its startup check is open.
+    pub(super) fn has_passed(&self) -> bool {
+        let awaits_startup = self.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed);
+        let lowers = || !lowered(&self.started.target, &self.distinct_baselines()).is_empty();
+        self.started.task.is_rollout() && self.is_validated() && !(awaits_startup && lowers())
+    }
+
     /// The run as a prompt shows its rollback: without the values that stay.
     pub(crate) fn keeping(mut self, kept: Vec<KeptValue>) -> Self {
         let mut target = self.started.target.settings().collect::<Vec<_>>();

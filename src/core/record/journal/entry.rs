@@ -21,7 +21,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::template_revision::TemplateRevision;
 use crate::core::record::journal::adoption::Adoption;
-use crate::core::record::journal::{Confirmed, KeptValue, RunTask, UnwellPods};
+use crate::core::record::journal::{Confirmed, Judgement, KeptValue, Override, RunTask, UnwellPods};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
 use crate::core::record::run::pause::ResizeEffect;
@@ -148,6 +148,10 @@ pub enum Entry {
     Reconfirmed {
         template: ContainerResources,
     },
+    /// `adopt --force` has overridden these hazards.
+    Forced {
+        overrides: Vec<Override>,
+    },
     /// The rollback leaves these values as they are, because lowering them is dangerous.
     ValuesKept {
         values: Vec<KeptValue>,
@@ -224,6 +228,9 @@ pub struct RunStarted {
     /// The number of the run that this one supersedes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<u32>,
+    /// That run had passed, and was only being persisted. It ends as validated, and the pods keep its values.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_superseded: bool,
     /// Set if the pods had unvalidated values at the start, or shortly before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<Reference>,
@@ -264,6 +271,8 @@ pub struct RunStarted {
     /// `None` in older records, and for a run without steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<Confirmed>,
+    #[serde(default, skip_serializing_if = "Judgement::is_empty")]
+    pub judgement: Judgement,
     /// What its last rollback has left as it is.
     #[serde(default, rename = "keptValues", skip_serializing_if = "Vec::is_empty")]
     pub kept: Vec<KeptValue>,
@@ -391,6 +400,7 @@ impl Entry {
             Self::TrialPodDeleted => "trialPodDeleted",
             Self::EditsUndone(_) => "editsUndone",
             Self::Reconfirmed { .. } => "reconfirmed",
+            Self::Forced { .. } => "forced",
             Self::ValuesKept { .. } => "valuesKept",
             Self::QueriesCorrected { .. } => "queriesCorrected",
             Self::Resumed => "resumed",

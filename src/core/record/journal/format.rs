@@ -3,7 +3,7 @@
 use crate::core::record::run::outcome::StopReason;
 use jiff::Timestamp;
 
-use super::{Append, Entry, Record};
+use super::{Append, Entry, Record, RunStarted};
 use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::record::persist::Persist;
 use crate::core::record::run::cause::Cause;
@@ -41,6 +41,16 @@ const HAZARD_SCHEMA: u32 = 13;
 /// The first format in which a run can get a corrected custom query.
 const CORRECTED_QUERY_SCHEMA: u32 = 14;
 
+/// The first format with `--force`, and in which a superseded run can end as validated. An older reader would drop the
+/// overrides, and take the validated values off the pods.
+const JUDGEMENT_SCHEMA: u32 = 15;
+
+impl RunStarted {
+    pub(super) const fn needs_judging_reader(&self) -> bool {
+        self.keeps_superseded || !self.judgement.overrides.is_empty()
+    }
+}
+
 /// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
 fn policy_schema(policy: &Policy) -> Option<u32> {
     let analysis = &policy.analysis;
@@ -65,6 +75,9 @@ impl Append {
         }
         if record.run.as_ref().is_some_and(|run| run.preparation().is_some()) {
             self.schema = self.schema.max(PREPARATION_SCHEMA);
+        }
+        if record.has_judged_runs() {
+            self.schema = self.schema.max(JUDGEMENT_SCHEMA);
         }
         if record.has_hazards() {
             self.schema = self.schema.max(HAZARD_SCHEMA);
@@ -96,6 +109,11 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
+        if matches!(self, Self::Forced { .. })
+            || matches!(self, Self::RunStarted(started) if started.needs_judging_reader())
+        {
+            return JUDGEMENT_SCHEMA;
+        }
         if matches!(self, Self::QueriesCorrected { .. }) {
             return CORRECTED_QUERY_SCHEMA;
         }

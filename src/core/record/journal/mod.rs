@@ -30,6 +30,7 @@
 //! | `stopped` with `AwaitingApproval` | with `--pause manual` or after throttling, in place of `passed` until the step is approved | Pausing |
 //! | `resumed` | a process resumes the run; clears takeover requests | unchanged |
 //! | `reconfirmed` | a person confirms a run again, after someone has raised a value in the template | unchanged |
+//! | `forced` | `adopt --force` overrides a hazard | unchanged |
 //! | `valuesKept` | a rollback finds that lowering a value is dangerous, before it lowers any | unchanged |
 //! | `queriesCorrected` | a repeated `rollout` has other custom queries of the same names | unchanged |
 //! | `wish` | another process asks the lease holder to make way for its revision | unchanged |
@@ -42,6 +43,7 @@ mod decreases;
 mod entry;
 mod format;
 mod generations;
+mod judgement;
 mod persistence;
 mod pod;
 mod queries;
@@ -62,6 +64,7 @@ pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use decreases::{Confirmed, KeptValue};
 pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, FLAGS_ORIGIN, GIT_ORIGIN, Generations, SelectedPod};
+pub use judgement::{Harm, Judgement, Nature, Override};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;
 pub use rescue::{OomKill, Pace, Rescue, UnwellPods};
@@ -86,7 +89,7 @@ use crate::core::model::resources::ContainerResources;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 14;
+pub const SCHEMA: u32 = 15;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;
@@ -158,6 +161,11 @@ impl Record {
         self.run.as_ref().filter(|run| !run.is_ended())
     }
 
+    /// The unfinished run, unless it has passed and is only being persisted. A run that supersedes it takes its values back.
+    pub(crate) fn unpassed(&self) -> Option<&Run> {
+        self.active().filter(|run| !run.has_passed())
+    }
+
     /// The last validated run that the record still retains. `core::record::standing` tells whether its values still stand.
     pub fn validated(&self) -> Option<&RunStarted> {
         let last = self.run.as_ref().filter(|run| run.is_validated()).map(|run| &run.started);
@@ -209,6 +217,11 @@ impl Record {
             || self.compacted.runs.iter().any(|run| is_hazard(run.outcome.cause()) || !run.started.kept.is_empty())
     }
 
+    fn has_judged_runs(&self) -> bool {
+        let compacted = self.compacted.runs.iter().map(|run| &run.started);
+        compacted.chain(self.run.as_ref().map(|run| &run.started)).any(RunStarted::needs_judging_reader)
+    }
+
     fn has_undone_edits(&self) -> bool {
         self.run.as_ref().is_some_and(|run| !run.undone_edits.is_empty())
             || self.compacted.runs.iter().any(|run| !run.undone_edits.is_empty())
@@ -258,6 +271,8 @@ impl Record {
             not_admitted: None,
             limits_fit_usage: false,
             confirmed: None,
+            judgement: Judgement::default(),
+            keeps_superseded: false,
             kept: Vec::new(),
             replaced_queries: Vec::new(),
             contested_nodes: [].into(),
@@ -342,6 +357,7 @@ impl Record {
             | Entry::RollbackStarted { .. }
             | Entry::EditsUndone(_)
             | Entry::Reconfirmed { .. }
+            | Entry::Forced { .. }
             | Entry::ValuesKept { .. }
             | Entry::QueriesCorrected { .. }
             | Entry::Resumed
@@ -391,7 +407,8 @@ impl Record {
         }
     }
 
-    /// Applies `RunStarted`: compacts the last run and, if it is superseded, inherits its pods, targets and adoption.
+    /// Applies `RunStarted`: compacts the last run and, if it is superseded, inherits its adoption, to release the hold.
+    /// Unless that run has passed, the new one also inherits its pods and targets.
     fn start(mut self, started: RunStarted, at: Timestamp, by: &str) -> Result<Self, JournalError> {
         let mut pods = BTreeMap::new();
         let (mut superseded_targets, mut adoption) = (Vec::new(), None);
@@ -405,10 +422,15 @@ impl Record {
                 let state = format!("while run {} was not finished", old.started.run);
                 return Err(JournalError::Inconsistent { entry: "runStarted", state });
             }
+            let mut summary = old.summary(started.run, at);
             if started.supersedes == Some(old.started.run) {
+                adoption.clone_from(&old.adoption);
+            }
+            if started.keeps_superseded {
+                summary.outcome = RunOutcome::ValidatedWithoutPersistence;
+            } else if started.supersedes == Some(old.started.run) {
                 superseded_targets.clone_from(&old.superseded_targets);
                 superseded_targets.push(old.started.target.clone());
-                adoption.clone_from(&old.adoption);
                 // The new run evaluates foreign pods afresh, like any other pod.
                 pods.clone_from(&old.pods);
                 pods.retain(|_, recorded| recorded.disposition != PodDisposition::Foreign);
@@ -420,7 +442,7 @@ impl Record {
                     }
                 }
             }
-            self.compacted.runs.push(old.summary(started.run, at));
+            self.compacted.runs.push(summary);
             self.compacted.trim();
         }
         self.supersede_request = None;

@@ -15,6 +15,7 @@ use super::pod::{PodDisposition, RecordedPod};
 use super::step::{Approval, StepRecord};
 use super::takeover::Takeover;
 use crate::core::analysis::caveat::{Gap, OptionalCheck};
+use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
@@ -236,13 +237,7 @@ impl Run {
             }
             Entry::Measured { step, measurements } => self.add_measurements(step, measurements, at),
             Entry::Approved { step, by } => self.step_record(step, at).approval = Some(Approval::Granted { by }),
-            Entry::Passed { step, throttling } => {
-                self.enter(Stage::Stepping { step: step + 1 });
-                if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
-                    record.passed = Some(at);
-                    record.throttling = throttling.or(record.throttling.take());
-                }
-            }
+            Entry::Passed { step, throttling } => self.pass_step(step, throttling, at),
             Entry::PodsExcluded { why, pods } => self.exclude_pods(why, pods),
             Entry::OomKilled { kills } => self.add_oom_kills(kills),
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
@@ -255,6 +250,7 @@ impl Run {
             Entry::RollbackStarted { cause, is_abort } => self.start_rollback(cause, is_abort, at),
             Entry::EditsUndone(replaced) => self.undo_edits(replaced),
             Entry::Reconfirmed { template } => self.confirm_template(template, at),
+            Entry::Forced { overrides } => self.started.judgement.overrides.extend(overrides),
             Entry::ValuesKept { values } => self.started.kept.extend(values),
             Entry::QueriesCorrected { queries } => self.correct_queries(queries),
             Entry::Resumed => self.resume(at),
@@ -273,6 +269,14 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    fn pass_step(&mut self, step: usize, throttling: Option<Box<Throttling>>, at: Timestamp) {
+        self.enter(Stage::Stepping { step: step + 1 });
+        if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
+            record.passed = Some(at);
+            record.throttling = throttling.or(record.throttling.take());
+        }
     }
 
     fn start_rollback(&mut self, cause: Cause, is_abort: bool, at: Timestamp) {

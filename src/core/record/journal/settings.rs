@@ -39,6 +39,7 @@
 //! | `message` of the cause `NotSent` | 0.12.0 | the error is not known |
 //! | `throttling` of a step | 0.12.0 | its pause has found nothing |
 //! | `pausesOnce` | 0.12.0 | the default pause follows every step that lowers a value |
+//! | `judgement` | 0.13.0 | known harm that appears during the run only gets a warning |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.

@@ -10,6 +10,9 @@ pub(crate) const NOT_VALIDATED: &str = "No canary has validated these values yet
 /// Precedes the reason why an edit is doubted.
 pub(crate) const NOT_VERIFIED: &str = "The edit was not verified:";
 
+/// Starts the first line in the body of a commit of `commit --revert`.
+pub(crate) const REVERTS: &str = "Restores the values from before";
+
 /// Starts each line after that reason.
 pub(crate) const NOTE: &str = "Note: ";
 

@@ -16,6 +16,7 @@ pub(crate) struct AdoptOptions {
     pub hold_timeout: Option<Duration>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
+    pub force: bool,
 }
 
 impl AdoptOptions {

@@ -39,6 +39,8 @@ pub(crate) fn record(more: Vec<Entry>) -> Record {
         task: RunTask::Rollout,
         limits_fit_usage: false,
         confirmed: None,
+        judgement: crate::core::record::journal::Judgement::default(),
+        keeps_superseded: false,
         kept: Vec::new(),
         replaced_queries: Vec::new(),
         contested_nodes: [].into(),

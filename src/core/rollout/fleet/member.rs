@@ -15,7 +15,7 @@ use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::StartupWarning;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::evidence::scope::PlannedChecks;
-use crate::core::record::journal::{Confirmed, Run, Stage};
+use crate::core::record::journal::{Confirmed, Override, Run, Stage};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::rollout::undo::Decrease;
 
@@ -108,6 +108,9 @@ pub(crate) struct FleetMember {
     /// The amounts in the plan. Its run may start hours later.
     #[serde(skip)]
     pub confirmed: Option<Confirmed>,
+    /// The hazards that `--force` overrides in the plan.
+    #[serde(skip)]
+    pub overrides: Vec<Override>,
     #[serde(skip)]
     pub start: Start,
     /// The nodes and quotas that lack room for its increase together with those of other workloads.
@@ -153,6 +156,7 @@ impl FleetMember {
             is_adopting: false,
             other_decreases: Vec::new(),
             confirmed: None,
+            overrides: Vec::new(),
             start: Start::Starts,
             shared_shortages: Vec::new(),
             contested_nodes: BTreeSet::new(),
@@ -191,6 +195,7 @@ impl FleetMember {
             short_changes,
             checks: PlannedChecks::of(&policy, not_checked),
             confirmed: Some(preflight.confirmed.clone()),
+            overrides: preflight.judgement().overrides,
             is_single,
             is_cut: requests_delta.shrinks() || preflight.validates_cut(spec),
             is_restoration: preflight.safety.is_restoration,

@@ -9,7 +9,7 @@ use super::windows::{Sample, Sides, recurring_level, worst};
 use super::{Finding, Symptom};
 use crate::core::analysis::usage::{Signal, Timeline, Timelines, WHOLE};
 use crate::core::model::pod::ContainerRole;
-use crate::core::model::workload::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget};
+use crate::core::model::workload::hpa::{Hpa, TOLERANCE_PERCENT, UtilizationTarget, pod_noise};
 
 /// An hour's mean hides the peaks to which an HPA reacts, so a target explains the pods for this percentage of it.
 const PEAK_PERCENT: u64 = 125;
@@ -166,7 +166,7 @@ impl<'a> Utilization<'a> {
     fn surplus(&self, hours: &[Sample], usual_pods: impl Fn(&Sample) -> u64) -> Option<Finding> {
         let surplus = |hour: &Sample| {
             let usual = usual_pods(hour);
-            let noise = (usual.saturating_mul(TOLERANCE_PERCENT) / 100).max(WHOLE / 2);
+            let noise = pod_noise(usual, WHOLE);
             let added = self.pods_in(hour).saturating_sub(usual.saturating_add(noise));
             Sample { at: hour.at, value: if self.explains(hour) { added } else { 0 } }
         };

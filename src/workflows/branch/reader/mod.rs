@@ -260,9 +260,12 @@ impl BranchReader {
             return Ok(Reading::Unreadable(Problem::in_submodule(submodule)));
         }
         let values = match self.branch_values(&query, &deployed, base.as_ref(), &head).await? {
-            Ok(values) => {
-                BranchValues { replaced: proposals.replaced(&head.values), proposed: proposals.latest_values, ..values }
-            }
+            Ok(values) => BranchValues {
+                replaced: proposals.replaced(&head.values),
+                is_revert: proposals.is_revert,
+                proposed: proposals.latest_values,
+                ..values
+            },
             Err(problem) => return Ok(Reading::Unreadable(problem)),
         };
         let mut source = self.branch_source(&query, values, deployed, base.as_ref(), head).await?;

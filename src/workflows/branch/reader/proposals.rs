@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use crate::core::model::resources::ContainerResources;
+use crate::core::record::stored_text::commits::REVERTS;
 use crate::core::review::proposal::Proposal;
 use crate::repository::committed::SourceQuery;
-use crate::workflows::branch::deployed::Deployed;
+use crate::workflows::branch::deployed::{BranchCommit, Deployed};
 
 pub(super) struct Proposals {
     /// Oldest first, up to the first other commit that changes the workload's files.
     pub leading: Vec<Proposal>,
     /// The last proposal for each value, anywhere on the branch.
     pub latest_values: ContainerResources,
+    /// Only commits of `commit --revert` change the workload's files.
+    pub is_revert: bool,
 }
 
 impl Proposals {
@@ -19,6 +22,11 @@ impl Proposals {
         let changed = &deployed.changed & files;
         let commits =
             deployed.log.iter().rev().filter(|commit| changed.is_empty() || !commit.entry.files.is_disjoint(&changed));
+        let reverts = |commit: &BranchCommit| {
+            let has_sentence = commit.entry.message.lines().any(|line| line.trim_start().starts_with(REVERTS));
+            has_sentence && commit.proposals.iter().all(|proposal| proposal.values.is_empty())
+        };
+        let is_revert = commits.clone().next().is_some() && commits.clone().all(reverts);
         let by_commit = commits.map(|commit| &commit.proposals);
 
         let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
@@ -26,7 +34,7 @@ impl Proposals {
         let all = by_commit.clone().flat_map(|found| found.iter().rev()).filter(is_own);
         let latest_values = all.flat_map(|proposal| proposal.values.settings()).collect();
         let leading = by_commit.take_while(|found| !found.is_empty()).flat_map(|found| found.iter().rev());
-        Self { leading: leading.filter(is_own).cloned().collect(), latest_values }
+        Self { leading: leading.filter(is_own).cloned().collect(), latest_values, is_revert }
     }
 
     /// What the first proposal for each value has replaced, if HEAD still has a proposed value there.

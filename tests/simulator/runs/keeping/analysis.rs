@@ -17,7 +17,7 @@ use crate::world::{Ended, Shop, World};
 const LOOKBACK: Duration = Duration::from_mins(2);
 
 /// Cuts the CPU limit below what the pods use.
-const THROTTLING_LIMIT: &str = "--limits cpu=120m";
+const THROTTLING_LIMIT: &str = "--limits cpu=120m --force";
 const RAISED_LIMIT: &str = "--limits cpu=500m";
 
 fn analyzed(flags: &str) -> String {
@@ -116,7 +116,7 @@ async fn severe_harm_is_rolled_back_within_four_minutes(
     sleep(Duration::from_mins(5)).await;
 
     let started = Instant::now();
-    let line = "rollout deployment/web --yes --requests cpu=10m --limits cpu=20m --analyze cpu-throttling";
+    let line = "rollout deployment/web --yes --requests cpu=10m --limits cpu=20m --force --analyze cpu-throttling";
     shop.kapr(&format!("{line} --steps {steps}")).await.exits_with(ROLLED_BACK);
     assert!(started.elapsed() < Duration::from_mins(4), "{:?}", started.elapsed());
 

@@ -92,9 +92,10 @@ async fn deferred_for_too_long_is_rolled_back_and_denied() {
 #[tokio::test(start_paused = true)]
 async fn a_memory_limit_below_usage_fails_and_is_rolled_back() {
     let shop = web(2).start().await;
+    shop.sandbox.deny(vec![kapr::sandbox::DenyRule::new("list", "metrics.k8s.io", "pods", "")]);
     let mut run = shop.spawn(&rollout_with("--limits memory=80Mi"));
 
-    // Preflight would refuse the limit if it saw this usage.
+    // kapr would not send the limit if it could see this usage.
     run_until_printed(&mut run, &["StepAtTarget"]).await;
     shop.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 100 << 20);
 

@@ -158,7 +158,7 @@ fn measure_without_cache(
 
 /// The highest of three lower bounds. RSS lacks kernel memory and shared memory, and the cache includes inactive pages
 /// that the working set lacks. The differences may be near zero, so they say nothing without the RSS.
-fn without_cache(working_set: f64, [rss, cache, active_file]: [Option<f64>; 3]) -> f64 {
+pub(super) fn without_cache(working_set: f64, [rss, cache, active_file]: [Option<f64>; 3]) -> f64 {
     let Some(rss) = rss.filter(|rss| *rss > 0.0) else { return working_set };
     [cache, active_file].into_iter().flatten().map(|files| working_set - files).fold(rss, f64::max)
 }

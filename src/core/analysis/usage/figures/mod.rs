@@ -2,6 +2,7 @@
 
 mod counters;
 mod cpu;
+mod extremes;
 mod kills;
 mod lives;
 mod memory;
@@ -63,7 +64,7 @@ pub(super) fn measure(target: &UsageTarget, now: Timestamp, points: &WorkloadPoi
 }
 
 fn of_container(reading: &Reading<'_>) -> ContainerUsage {
-    let mut usage = ContainerUsage::default();
+    let mut usage = ContainerUsage { extremes: extremes::of(reading), ..ContainerUsage::default() };
     usage.summary.percentiles = reading.target.percentiles;
     kills::measure(reading, &mut usage);
     if reading.wants(Figure::CpuSamples) {

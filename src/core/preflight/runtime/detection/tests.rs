@@ -40,11 +40,11 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
         .collect::<Vec<_>>();
     let readings = Readings { heaps: heaps.clone(), ..Readings::default() };
     preflight.find_hazards(&spec, &[&pods[0]], &readings);
-    let errors = preflight.hazard_errors(&spec).into_iter().map(|error| format!("refused: {error}"));
+    let errors = preflight.hazard_error(&spec).into_iter().map(|error| format!("refused: {error}"));
     errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 
-/// A refusal cannot be overridden, so it needs a setting that is known to be in effect.
+/// A refusal needs a setting that is known to be in effect.
 #[rstest::rstest]
 #[case::start_script(json!({"JAVA_OPTS": "-Xmx2g"}), 0, "may grow to 2Gi (-Xmx in JAVA_OPTS)")]
 #[case::redis(json!({"REDIS_ARGS": "--maxmemory 2gb"}), 0, "may grow to 2Gi (--maxmemory in REDIS_ARGS)")]

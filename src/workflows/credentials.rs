@@ -1,6 +1,5 @@
 //! Asks for consent before local credentials are sent to a Prometheus from a record or a downloaded recommendation.
 
-use super::Warn;
 use crate::cli::environment::Scope;
 use crate::cli::session::Session;
 use crate::cli::ui::confirm::{can_prompt, confirm};
@@ -13,6 +12,9 @@ use crate::metrics::Metrics;
 use crate::metrics::trust::CredentialUse;
 use crate::metrics::trust::{credential_uses, flags};
 use crate::render::term::text::shell_quote;
+
+/// Receives warnings: stderr, or the fleet's event stream.
+pub(crate) type Warn<'a> = &'a (dyn Fn(&[Hint]) + Sync);
 
 /// Allows local credentials to be sent only to a Prometheus that the user has named or confirmed.
 #[derive(Clone, Copy)]
