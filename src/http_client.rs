@@ -10,3 +10,8 @@ pub(crate) fn builder(is_plain_http: bool) -> ClientBuilder {
     // kapr's container image has no system CA certificates. Building then fails, although plain HTTP needs none.
     if is_plain_http && Client::builder().build().is_err() { builder.tls_certs_only([]) } else { builder }
 }
+
+pub(crate) fn is_loopback(url: &reqwest::Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+}

@@ -23,6 +23,8 @@ use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
 use crate::cluster::resources::workloads;
 use crate::core::base::exit::Exit;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::PreflightReport;
@@ -191,7 +193,15 @@ impl Session {
 
     /// Lets the workloads of a command share the queries for their hazards.
     pub(crate) fn expect_histories<'a>(&self, workloads: impl IntoIterator<Item = &'a WorkloadRef>) {
-        self.history.expect(workloads);
+        for workload in workloads {
+            self.history.expect(workload, ResourceKey::ALL.into());
+        }
+    }
+
+    /// Like [`Self::expect_histories`], for values that are known.
+    pub(crate) fn expect_history_of(&self, recommendation: &Recommendation) {
+        let keys = recommendation.containers().settings().map(|value| value.slot.key);
+        self.history.expect(&recommendation.workload, keys.collect());
     }
 
     /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.

@@ -21,16 +21,19 @@ use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, note, print, warn};
 use crate::clock::Clock as _;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::base::digest::hex_digest;
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::RunSpec;
+use crate::core::preflight::default_checks::Needs;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::pause::Pause;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::fleet::{MaxFailed, Parallel, common_cause};
 use crate::error::{CommandError, CommandResult, ErrorKind};
+use crate::http_client::is_loopback;
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
 use crate::render::term::text::plural;
@@ -113,15 +116,14 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
             CommandError::refused("the Job would lack some of the branch's values").hint("name the workloads for it")
         );
     }
-    let (mut specs, warnings) = fleet::preview::pending_specs(targets, &clusters).await;
+    let (pending, warnings) = fleet::preview::pending_specs(targets, &clusters).await;
+    let (mut specs, needs): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
     session.warn(&warnings);
     if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
     }
-    let notices =
-        progress::during(session.mode(), "discovering Prometheus", None, discover_prometheus(session, &mut specs))
-            .await?;
-    inform(&notices);
+    let discovery = discover_prometheus(session, &mut specs, &needs);
+    inform(&progress::during(session.mode(), "discovering Prometheus", None, discovery).await?);
     let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual);
@@ -157,7 +159,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         args.image
     );
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
-    print(&format!("{header}{}---\n{}", rbac_yaml(&specs, &account), job.yaml()))?;
+    print(&format!("{header}{}---\n{}", rbac_yaml(&specs, &needs, &account), job.yaml()))?;
     if !args.image.contains('/') {
         note(format!("the nodes need the image {}; --image names one in your registry", args.image));
     }
@@ -181,20 +183,37 @@ async fn last_rollback(session: &Session, specs: &[RunSpec]) -> Timestamp {
 
 /// Sets the Prometheus of each recommendation that needs one, and returns the notices. The Job cannot list Services to
 /// discover it, and its RBAC objects must name the namespace of that Prometheus.
-async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> CommandResult<Vec<String>> {
+async fn discover_prometheus(session: &Session, specs: &mut [RunSpec], needs: &[Needs]) -> CommandResult<Vec<String>> {
     let mut notices = Vec::new();
-    let needs_prometheus =
-        |spec: &RunSpec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some();
-    for spec in specs.iter_mut().filter(|spec| needs_prometheus(spec)) {
-        *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
-    }
-    for spec in specs.iter_mut().filter(|spec| spec.policy.verify) {
-        match session.preflight().with_prometheus(spec, "the analysis", &mut notices).await {
-            Ok(found) => *spec = found,
-            Err(error) => warn(&[format!("{}: metrics will not be checked: {error}", spec.recommendation.workload)]),
+    for (spec, needs) in specs.iter_mut().zip(needs) {
+        if spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some() {
+            *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
+            continue;
+        }
+
+        let is_local = !spec.policy.queries_prometheus() && is_local(&spec.policy.analysis.prometheus);
+        let found = if !spec.policy.verify && !needs.prometheus {
+            Ok(PrometheusSource::default())
+        } else if is_local {
+            Err("the Prometheus settings work only on this machine".to_owned())
+        } else {
+            let found = session.preflight().with_prometheus(spec, "the analysis", &mut notices).await;
+            found.map(|found| found.policy.analysis.prometheus).map_err(|error| error.to_string())
+        };
+        if let Err(reason) = &found {
+            warn(&[format!("{}: metrics will not be checked: {reason}", spec.recommendation.workload)]);
+        }
+        if found.is_ok() || !spec.policy.queries_prometheus() {
+            spec.policy.analysis.prometheus = found.unwrap_or_default();
         }
     }
     Ok(notices)
+}
+
+/// Whether it has credentials or an address that a Job cannot use.
+fn is_local(source: &PrometheusSource) -> bool {
+    let url = source.url.as_deref().and_then(|url| reqwest::Url::parse(url).ok());
+    source.needs_local_credentials() || source.sigv4.is_some() || url.as_ref().is_some_and(is_loopback)
 }
 
 /// A Recommendation document with all of its settings.
@@ -223,6 +242,9 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
             _ => true,
         });
     }
+    if !spec.wants_default_checks {
+        document["spec"]["policy"]["verify"] = policy.verify.into();
+    }
     // A default that is written out would be explicit in the Job.
     if let Some(analysis) = document.pointer_mut("/spec/policy/analysis").and_then(|value| value.as_object_mut()) {
         analysis.retain(|name, _| match name.as_str() {
@@ -235,13 +257,14 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
 }
 
 /// The minimal RBAC objects for these runs.
-fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
-    let features_of = |spec: &RunSpec| {
+fn rbac_yaml(specs: &[RunSpec], needs: &[Needs], account: &str) -> String {
+    let runs = specs.iter().zip(needs);
+    let features_of = |(spec, needs): (&RunSpec, &Needs)| {
         let policy = &spec.policy;
         let mut features = vec![RbacFeature::Rollout];
         let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
         features.extend(evicts.then_some(RbacFeature::Evict));
-        features.extend((policy.verify || policy.verify_startup.is_some()).then_some(RbacFeature::VerifyStartup));
+        features.extend((needs.trial_pod || policy.verify_startup.is_some()).then_some(RbacFeature::VerifyStartup));
         features.extend(match policy.persist {
             Persist::None => None,
             Persist::Adopt => Some(RbacFeature::Adopt),
@@ -257,18 +280,17 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
     let mut documents = Vec::new();
     let namespaces = specs.iter().map(|spec| spec.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     for namespace in namespaces {
-        let in_namespace = specs.iter().filter(|spec| spec.recommendation.workload.namespace == namespace);
+        let in_namespace = runs.clone().filter(|(spec, _)| spec.recommendation.workload.namespace == namespace);
         let features = in_namespace.flat_map(features_of).collect();
         let namespaced = permissions_of(features, true);
         documents.push(grant_yaml(&namespaced, namespace, account));
     }
-    let querying = specs.iter().filter(|spec| spec.policy.queries_prometheus());
     let prometheus_namespaces =
-        querying.filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
+        specs.iter().filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
     for namespace in prometheus_namespaces.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
-    let cluster_scoped = permissions_of(specs.iter().flat_map(features_of).collect(), false);
+    let cluster_scoped = permissions_of(runs.flat_map(features_of).collect(), false);
     documents.push(grant_yaml(&cluster_scoped, "", account));
     documents.join("---\n")
 }

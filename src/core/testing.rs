@@ -214,6 +214,7 @@ pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> R
     RunSpec {
         branch: None,
         has_explicit_pace: false,
+        wants_default_checks: false,
         request: Request::default(),
         recommendation: serde_json::from_value(recommendation).unwrap(),
         policy: Policy::default(),

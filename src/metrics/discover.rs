@@ -9,7 +9,6 @@
 //! | VictoriaMetrics | `vmsingle`, `victoria-metrics-single` | `monitoring`, `server` | |
 //! | VictoriaMetrics cluster | `vmselect`, or `victoria-metrics-cluster` | `monitoring`, `vmselect` | `/select/0/prometheus` |
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -201,7 +200,7 @@ fn candidates(services: &[ServiceInfo]) -> Vec<PrometheusCandidate> {
     candidates
 }
 
-/// The settings of the only server that has series for the selector's pods.
+/// The settings of the first server that has series for the selector's pods.
 pub(crate) async fn discover(
     clients: &PrometheusClients,
     connection: &Connection,
@@ -229,55 +228,29 @@ pub(crate) async fn discover(
     choose(&candidates, &responses, has_labels).map(|candidate| candidate.source(selector.source))
 }
 
-/// Returns the only server that has series. Services count as one server if they have the same product and namespace,
-/// and return a series in common. One with cAdvisor's metrics comes first.
+/// Returns the first server that has series. One with cAdvisor's metrics comes before any other.
 fn choose<'a>(
     candidates: &'a [PrometheusCandidate],
     responses: &[Result<QueryResult, String>],
     has_labels: bool,
 ) -> Result<&'a PrometheusCandidate, DiscoveryFailure> {
-    let mut servers = Vec::<(&PrometheusCandidate, BTreeSet<_>)>::new();
-    let mut rejected = Vec::new();
-    for (candidate, response) in candidates.iter().zip(responses) {
-        let series = match response {
-            Ok(result) if !result.series.is_empty() => result.series.iter().map(|series| &series.labels).collect(),
-            Ok(_) => {
-                let labels = if has_labels { " with the labels of --prometheus-label" } else { "" };
-                rejected.push(format!("{} (no series for these pods{labels})", candidate.flags()));
-                continue;
-            }
-            Err(error) => {
-                rejected.push(format!("{} ({error})", candidate.flags()));
-                continue;
-            }
-        };
-        let is_replica = servers.iter().any(|(server, server_series)| {
-            (server.product.name, &server.service.namespace) == (candidate.product.name, &candidate.service.namespace)
-                && !server_series.is_disjoint(&series)
-        });
-        if !is_replica {
-            servers.push((candidate, series));
-        }
+    let probed = candidates.iter().zip(responses);
+    let servers =
+        probed.clone().filter(|(_, response)| response.as_ref().is_ok_and(|result| !result.series.is_empty()));
+    if let Some((server, _)) = servers.min_by_key(|(server, _)| server.has_other_set) {
+        return Ok(server);
     }
-    if servers.iter().any(|(server, _)| !server.has_other_set) {
-        servers.retain(|(server, _)| !server.has_other_set);
-    }
-    match servers[..] {
-        [(server, _)] => Ok(server),
-        [] => Err(DiscoveryFailure {
-            reason: "no discovered Service has series for these pods".to_owned(),
-            candidates: rejected,
-            lacks_series: responses.iter().any(Result::is_ok),
-        }),
-        _ => Err(DiscoveryFailure {
-            reason: format!("{} servers have series for these pods", servers.len()),
-            candidates: servers
-                .iter()
-                .map(|(server, _)| format!("{} ({})", server.flags(), server.product.name))
-                .collect(),
-            lacks_series: false,
-        }),
-    }
+
+    let labels = if has_labels { " with the labels of --prometheus-label" } else { "" };
+    let rejected = probed.map(|(candidate, response)| match response {
+        Ok(_) => format!("{} (no series for these pods{labels})", candidate.flags()),
+        Err(error) => format!("{} ({error})", candidate.flags()),
+    });
+    Err(DiscoveryFailure {
+        reason: "no discovered Service has series for these pods".to_owned(),
+        candidates: rejected.collect(),
+        lacks_series: responses.iter().any(Result::is_ok),
+    })
 }
 
 #[cfg(test)]
@@ -318,30 +291,24 @@ mod tests {
         assert_eq!(flags, path.map(|path| format!("--prometheus-service monitoring/{name}:http{path}")));
     }
 
-    /// A result with one series. Equal fingerprints mean the same series.
-    fn with_series(fingerprint: u64) -> QueryResult {
+    fn with_series() -> QueryResult {
         let summary = SeriesSummary::new(Point { at: Timestamp::UNIX_EPOCH, value: 1.0 });
-        let labels = Labels { pod: "web-0".into(), fingerprint, ..Labels::default() };
+        let labels = Labels { pod: "web-0".into(), ..Labels::default() };
         QueryResult { series: vec![Series { labels, summary }], ..QueryResult::default() }
     }
 
-    /// Each case describes a second Service. An expected error is the number of servers that the failure lists.
     #[rstest]
-    #[case::replicas("a", "prometheus", Ok(with_series(1)), Ok("first"))]
-    #[case::no_series("a", "vmsingle", Ok(QueryResult::default()), Ok("first"))]
-    #[case::unreachable("a", "vmsingle", Err("timed out".to_owned()), Ok("first"))]
-    #[case::other_labels("a", "prometheus", Ok(with_series(2)), Err(2))]
-    #[case::other_namespace("b", "prometheus", Ok(with_series(1)), Err(2))]
-    #[case::other_product("a", "vmsingle", Ok(with_series(1)), Err(2))]
-    fn exactly_one_server_must_have_the_series(
-        #[case] namespace: &str,
-        #[case] labels: &str,
-        #[case] response: Result<QueryResult, String>,
-        #[case] expected: Result<&str, usize>,
+    #[case::both(Ok(with_series()), "prometheus")]
+    #[case::no_series(Ok(QueryResult::default()), "thanos")]
+    #[case::unreachable(Err("timed out".to_owned()), "thanos")]
+    fn the_first_server_with_the_series_is_chosen(
+        #[case] of_prometheus: Result<QueryResult, String>,
+        #[case] expected: &str,
     ) {
-        let candidates = candidates(&[service("a", "first", "prometheus"), service(namespace, "second", labels)]);
-        let chosen = choose(&candidates, &[Ok(with_series(1)), response], false);
-        assert_eq!(chosen.map(|server| &*server.service.name).map_err(|failure| failure.candidates.len()), expected);
+        let candidates =
+            candidates(&[service("a", "thanos", "thanos/query"), service("b", "prometheus", "prometheus")]);
+        let chosen = choose(&candidates, &[of_prometheus, Ok(with_series())], false).unwrap();
+        assert_eq!(chosen.service.name, expected);
     }
 
     #[test]

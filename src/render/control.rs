@@ -3,7 +3,6 @@
 use super::prompt::Prompt;
 use super::rollout::wording::{changes, rollback_changes};
 use super::term::text::plural;
-use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::model::resources::{Setting, format_values};
 use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
@@ -127,15 +126,6 @@ fn changes_after_raises(action: ControlAction, run: &Run, hazards: &[Hazard]) ->
         }
     }
     changes(&run.started.target, &baselines)
-}
-
-pub(crate) fn throttling_prompt(finding: &Throttling) -> Prompt {
-    let effect = if finding.percent.is_some() { "slows the resized pods down" } else { "leaves the pods no room" };
-    let refusal = if finding.is_added { "stop; only replacing a pod removes its limit" } else { "roll back" };
-    Prompt::new(format!("The CPU limit of {} {effect}.", finding.limit))
-        .field("y", "keep that limit, and go on")
-        .field("N", refusal)
-        .else_rolling_back()
 }
 
 /// What confirming the action does to the pods.

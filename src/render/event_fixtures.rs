@@ -197,7 +197,6 @@ impl EventScript {
             other_decreases: Vec::new(),
             still_unwell: Vec::new(),
             unready_before_rollback: Vec::new(),
-            throttling: None,
             is_overtaken: false,
             template_restored: false,
             restored_persistence: ContainerResources::new(),

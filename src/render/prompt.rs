@@ -17,8 +17,6 @@ pub(crate) struct Prompt {
     title: String,
     fields: Vec<(&'static str, Line)>,
     warnings: Vec<Diagnostic>,
-    /// What `y` and `v` do, if `--verify` is offered.
-    answers: Option<[String; 2]>,
     /// It asks for the next step of a run, whose earlier steps may be those of the same command.
     kind: PromptKind,
 }
@@ -28,11 +26,10 @@ enum PromptKind {
     #[default]
     Change,
     Approval,
-    KeepOrRollBack,
 }
 
 impl Prompt {
-    /// The label of the duration. With an offer of `--verify`, each answer has its own instead.
+    /// The label of the duration.
     pub(crate) const TIME: &str = "time";
 
     pub(crate) fn new(title: impl Into<String>) -> Self {
@@ -71,19 +68,9 @@ impl Prompt {
     }
 
     #[must_use]
-    pub(crate) fn offering_verify(mut self, yes: String, verify: String) -> Self {
-        self.fields.retain(|(label, _)| *label != Self::TIME);
-        Self { answers: Some([yes, verify]), ..self }
-    }
-
-    #[must_use]
     pub(crate) fn approving(self, step: Option<String>) -> Self {
         let kind = if step.is_some() { PromptKind::Approval } else { self.kind };
         Self { kind, ..self.fields("approve", step) }
-    }
-
-    pub(crate) fn else_rolling_back(self) -> Self {
-        Self { kind: PromptKind::KeepOrRollBack, ..self }
     }
 
     /// What is said if the user declines.
@@ -91,12 +78,7 @@ impl Prompt {
         match self.kind {
             PromptKind::Change => "cancelled; this request changed nothing",
             PromptKind::Approval => "the step is not approved",
-            PromptKind::KeepOrRollBack => "the limit is not approved",
         }
-    }
-
-    pub(crate) const fn offers_verify(&self) -> bool {
-        self.answers.is_some()
     }
 
     /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.
@@ -104,14 +86,9 @@ impl Prompt {
         let line = |label: &str, value: Line| Line::from(label).then(value.sanitized()).wrap(columns, false) + "\n";
         let fields =
             self.fields.iter().map(|(label, value)| line(&pad(&format!("  {label}  "), LABEL_WIDTH), value.clone()));
-        let answers = self
-            .answers
-            .iter()
-            .map(|[yes, verify]| line("  y  ", yes.clone().into()) + &line("  v  ", verify.clone().into()));
 
         let mut sections = vec![line("", self.title.clone().into()), fields.collect::<String>()];
         sections.extend(self.warnings.iter().map(|warning| warning.wrap(columns)));
-        sections.extend(answers);
         sections.retain(|section| !section.is_empty());
         sections.join("\n") + if sections.len() > 1 { "\n" } else { "" }
     }

@@ -105,10 +105,7 @@ fn is_allowed(url: &Url) -> bool {
     let host = url.host_str().unwrap_or("");
     match url.scheme() {
         "https" => !host.is_empty(),
-        "http" => {
-            host == "localhost"
-                || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-        }
+        "http" => crate::http_client::is_loopback(url),
         _ => false,
     }
 }

@@ -17,10 +17,10 @@ use crate::core::record::startup::StartupMode;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Run options")]
 pub struct PolicyFlags {
-    /// Run every check that suits the change and is possible
+    /// Analyze every decrease; =false turns the default checks off
     ///
-    /// Analyzes metrics if a value goes down, and starts a trial pod if a limit goes down and an extra pod is safe. The
-    /// plan and the result list what is not checked. Never evicts. Runs several workloads at once: see --parallel.
+    /// By default, a lower limit gets a trial pod and an analysis, and a CPU request below the usage gets an analysis.
+    /// The plan and the result list what is not checked. With --verify, several workloads run at once: see --parallel.
     #[arg(long, help_heading = DEFAULT_HEADING, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL", hide_possible_values = true)]
     pub verify: Option<bool>,
     /// Total pods after each step [default: 10%,25%,50%,100%]

@@ -56,7 +56,7 @@ pub struct RolloutArgs {
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct ForceArg {
-    /// Go on despite the harm that kapr knows of now, such as a limit below the usage
+    /// Go on despite the harm that kapr knows of now, and without the default checks
     #[arg(long, help_heading = DEFAULT_HEADING)]
     pub force: bool,
 }

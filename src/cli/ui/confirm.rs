@@ -14,11 +14,11 @@ use crate::render::prompt::Prompt;
 /// Prompts for confirmation unless `--yes` was given, and fails without a terminal. If the user declines, says that
 /// nothing was changed and returns `false`.
 pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
-    Ok(yes || ask_or_exit(&prompt.into())? == PromptAnswer::Yes)
+    Ok(yes || ask_or_exit(&prompt.into())?)
 }
 
 /// Prompts, and lets a signal end the process.
-pub(crate) fn ask_or_exit(prompt: &Prompt) -> CommandResult<PromptAnswer> {
+fn ask_or_exit(prompt: &Prompt) -> CommandResult<bool> {
     // The read below blocks this task, which therefore cannot react to a signal.
     let exit = signals::exit_at_first(" cancelled; this request changed nothing");
     let answer = ask(prompt);
@@ -26,39 +26,24 @@ pub(crate) fn ask_or_exit(prompt: &Prompt) -> CommandResult<PromptAnswer> {
     answer
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PromptAnswer {
-    No,
-    Yes,
-    /// Yes, with `--verify`. Only a prompt that offers it takes this answer.
-    Verify,
-}
-
-fn ask(prompt: &Prompt) -> CommandResult<PromptAnswer> {
+fn ask(prompt: &Prompt) -> CommandResult<bool> {
     say_not_read();
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));
     }
     super::progress::clear();
-    let choices = if prompt.offers_verify() { "y/v/N" } else { "y/N" };
-    write_stderr_verbatim(&format!("{}Continue? [{choices}] ", prompt.render(stderr_columns())));
-    Ok(match read_answer()?.as_str() {
-        "y" | "yes" => PromptAnswer::Yes,
-        "v" | "verify" if prompt.offers_verify() => PromptAnswer::Verify,
-        _ => {
-            write_stderr(&format!("{}\n", prompt.declined()));
-            PromptAnswer::No
-        }
-    })
+    write_stderr_verbatim(&format!("{}Continue? [y/N] ", prompt.render(stderr_columns())));
+
+    let is_confirmed = matches!(read_answer()?.as_str(), "y" | "yes");
+    if !is_confirmed {
+        write_stderr(&format!("{}\n", prompt.declined()));
+    }
+    Ok(is_confirmed)
 }
 
 /// Prompts on another thread, so that a signal returns an error and the caller can clean up.
 pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
-    Ok(ask_interruptibly(prompt).await? == PromptAnswer::Yes)
-}
-
-pub(crate) async fn ask_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<PromptAnswer> {
     let (signals, prompt) = (signals::current()?, prompt.into());
     let declined = prompt.declined();
     let answer = tokio::task::spawn_blocking(environment::inherit(move || ask(&prompt)));
@@ -69,7 +54,7 @@ pub(crate) async fn ask_interruptibly(prompt: impl Into<Prompt>) -> CommandResul
             write_stderr("\n");
             Err(CommandError::from_message(ErrorKind::from_signal(signal), declined))
         }
-        answer = answer => answer.unwrap_or(Ok(PromptAnswer::No)),
+        answer = answer => answer.unwrap_or(Ok(false)),
     }
 }
 

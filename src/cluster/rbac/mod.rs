@@ -170,7 +170,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("namespaces", LIST, "name the namespaces that -A may not read").cluster_wide(),
     optional("namespaces", &["get"], "tell this cluster from others in .kapr.yaml").only("kube-system"),
     optional("configmaps", &["get"], "detect the cluster autoscaler").only("cluster-autoscaler-status"),
-    optional("services", LIST, "discover Prometheus, to look at throttling and to offer --verify").cluster_wide(),
+    optional("services", LIST, "discover Prometheus, for the hazards and the default checks").cluster_wide(),
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
     optional("pods", LIST, "compute free node capacity and predict preemptions").cluster_wide(),
     optional("events", LIST, "detect pods preempted by a resize").cluster_wide(),

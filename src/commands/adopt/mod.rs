@@ -51,9 +51,7 @@ use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::Parallel;
 use crate::core::rollout::intent::RunIntent;
-use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::engine::cpu_limit::CpuSources;
 use crate::engine::{DeployGate, RunRequest, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::{AdoptReporter, SharedNotes};
@@ -369,8 +367,6 @@ async fn adopt(
         cached_record: None,
         hazards: adoptable.hazards,
         is_confirmed_at_prompt: false,
-        on_throttling: OnThrottling::Warn,
-        cpu_sources: CpuSources::default(),
         intent: RunIntent::Adopt {
             options,
             confirmed: Box::new(adoptable.validated),

@@ -12,11 +12,13 @@ use crate::error::CommandResult;
 use crate::render::term::shell::Shell;
 use crate::workflows::pipeline::Clusters;
 
-const LOOKBACK: Duration = Duration::from_secs(5);
+const LOOKBACK: Duration = Duration::from_secs(4);
+const MIN_READY: Duration = Duration::from_secs(1);
 const COLLECTION_LAG: Duration = Duration::from_secs(1);
 const STEPS: &str = "10%,100%";
 
-const GOOD_INTRO: &str = "Only the two resized pods were throttled, and they have their old limit again. Now try 350m.";
+const GOOD_INTRO: &str = "Only the two resized pods were throttled, and they have their old limit again. Now try 350m, \
+                          with the default checks.";
 const GOOD_VALUE: &str = "app=limits.cpu=350m";
 const EPILOGUE: &str = "The bad limit was measured, rolled back and denied. The good one has reached every pod, and no \
                         pod was restarted. On a real cluster, each measurement takes minutes.";
@@ -32,7 +34,7 @@ pub(super) async fn run(script: &Script, output: &OutputFlags) -> CommandResult 
         return finish_demo("rollout", "The limit was not rolled back.", exit, script.expected_exit);
     }
 
-    introduce(GOOD_INTRO, GOOD_VALUE, " --analyze auto");
+    introduce(GOOD_INTRO, GOOD_VALUE, "");
     let exit = roll_out(script, GOOD_VALUE, &clusters).await?;
     finish_demo("rollout", EPILOGUE, exit, Exit::Done)
 }
@@ -49,6 +51,8 @@ async fn roll_out(script: &Script, values: &str, clusters: &Clusters) -> Command
     args.force.force = values != GOOD_VALUE;
 
     let policy = &mut args.recommendation.policy;
+    policy.analysis.analyze.take_if(|_| !args.force.force);
+    policy.min_ready = Some(MIN_READY);
     policy.steps = STEPS.parse().ok();
     policy.analysis.lookback = Some(LOOKBACK);
     policy.analysis.collection_lag = Some(COLLECTION_LAG);

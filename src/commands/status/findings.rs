@@ -96,6 +96,7 @@ pub(super) async fn check_raise(session: &Session, status: &mut Status) -> Comma
         recommendation: recommendation_of(&status.workload, raise.values.clone())?,
         policy: Policy::default(),
         has_explicit_pace: false,
+        wants_default_checks: false,
         origin: "--set".to_owned(),
         branch: None,
         request: Request::default(),

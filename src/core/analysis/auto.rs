@@ -229,7 +229,7 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         source_note.unwrap_or_default()
     );
     let added = evaluators.iter().map(|spec| spec.name.clone()).filter(|name| !policy.selects(name)).collect();
-    let chosen = Chosen { evaluators: added, starvation_cannot_pass, skips_middle_steps: false };
+    let chosen = Chosen { evaluators: added, starvation_cannot_pass, ..Chosen::default() };
     Selection { evaluators, chosen, summary, not_checked, has_no_metrics, has_unchecked_limit }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | the user gives | the run has | listed as not requested |
 //! |---|---|---|
-//! | `--verify` | `auto`, as far as it is possible | |
+//! | `--verify`, or nothing for a change that the default checks | `auto`, as far as it is possible | |
 //! | `--verify` and a custom query | both | |
 //! | `--analyze LIST`, with or without `--verify` | the list | what `auto` would add to it |
 //! | only a custom query | the query | what `auto` would choose |
@@ -20,7 +20,7 @@ use crate::core::model::resources::ResourceKey;
 pub(crate) enum Strictness {
     /// `--analyze`, which must cover the change.
     Required,
-    /// `--verify`, which takes what is possible.
+    /// `--verify` or the default, which takes what is possible.
     BestEffort,
 }
 

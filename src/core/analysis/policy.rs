@@ -154,6 +154,7 @@ pub struct ExplicitDefaults {
 /// What preflight chose, and the user did not. Explicit settings are applied as they are.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub struct Chosen {
     /// The names of the evaluators that `auto` added.
     pub evaluators: Vec<String>,
@@ -161,6 +162,19 @@ pub struct Chosen {
     pub starvation_cannot_pass: bool,
     /// The steps between the first and the last check only readiness.
     pub skips_middle_steps: bool,
+    /// No flag has asked for the analysis, so it never holds the run.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_by_default: bool,
+    /// The pods were idle at the start. Throttling is measured in case a load begins.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_idle: bool,
+}
+
+impl Chosen {
+    /// Whether a step passes although its pods lack the load for a verdict.
+    pub(crate) const fn tolerates_idle_pods(&self) -> bool {
+        self.is_by_default || self.was_idle
+    }
 }
 
 /// The resolved analysis settings.

@@ -1,14 +1,14 @@
-//! The checks that a run uses, and the suggestion to add them to a run that lowers a value.
+//! The checks that a run uses.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::start_decision::StartDecision;
 use super::{PreflightError, PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::caveat::Gap;
 use crate::core::analysis::choice::{Choice, choose};
-use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
+use crate::core::analysis::evaluators::cpu_throttling;
+use crate::core::analysis::policy::{AnalysisPolicy, PromqlCheck};
 use crate::core::analysis::usage::UsageRisk;
 use crate::core::model::recommendation::steps::Steps;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -20,7 +20,11 @@ use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 use crate::core::record::standing::timeline::retained::reference::{Pods, Trace};
 
-const SUGGESTION: &str = "are not checked against metrics; use --verify, or add --analyze auto";
+impl RunSpec {
+    const fn may_choose_checks(&self) -> bool {
+        self.policy.verify || self.wants_default_checks
+    }
+}
 
 impl PreflightReport {
     /// The errors of `--require-history`.
@@ -44,7 +48,7 @@ impl PreflightReport {
         let paced = spec.paced_policy(&self.safety, &self.record);
         let steps = paced.steps.with_safe_first_step(self.plan.eligible().count());
         let chosen = match self.start_decision(spec) {
-            StartDecision::Resume(run) if spec.policy.verify => run.started.policy.verify_startup,
+            StartDecision::Resume(run) if spec.may_choose_checks() => run.started.policy.verify_startup,
             StartDecision::Start
             | StartDecision::Resume(_)
             | StartDecision::Supersede(_)
@@ -52,7 +56,23 @@ impl PreflightReport {
         };
         let verify_startup = spec.policy.verify_startup.or(chosen);
         let policy = Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..paced };
-        Policy { pauses_once: self.pauses_once(spec, &policy), ..policy }
+        Policy {
+            pauses_once: self.pauses_once(spec, &policy),
+            guards_cpu_limit: self.guards_cpu_limit(spec, &policy),
+            ..policy
+        }
+    }
+
+    /// The metrics API stands in for the analysis of throttling that the run would have with a Prometheus.
+    fn guards_cpu_limit(&self, spec: &RunSpec, policy: &Policy) -> bool {
+        if let StartDecision::Resume(run) = self.start_decision(spec) {
+            return run.started.policy.guards_cpu_limit;
+        }
+
+        let is_wanted =
+            (spec.policy.verify || self.takes_default_checks(spec)) && !spec.policy.analysis.has_explicit_list();
+        let is_analyzed = policy.analysis.selects(cpu_throttling::NAME);
+        is_wanted && !is_analyzed && self.lowered_values(spec).contains(&ResourceKey::LimitsCpu)
     }
 
     /// A lower request normally has no effect until the node is full, so further pauses would show nothing.
@@ -103,7 +123,7 @@ impl PreflightReport {
             return self.resolved_analysis.clone().unwrap_or(requested);
         };
         let recorded = &run.started.policy.analysis;
-        let is_chosen = requested.selects(auto::NAME) || (spec.policy.verify && !requested.has_explicit_list());
+        let is_chosen = requested.selects(auto::NAME) || (spec.may_choose_checks() && !requested.has_explicit_list());
         if is_chosen && recorded.is_enabled() {
             requested.evaluators.clone_from(&recorded.evaluators);
         }
@@ -163,7 +183,7 @@ impl PreflightReport {
 
     /// Whether the run asks for an analysis of values that an aborted run has left on the pods without one.
     pub(super) fn needs_analysis(&self, spec: &RunSpec) -> bool {
-        if !spec.policy.verify && !spec.policy.analysis.is_enabled() {
+        if !spec.policy.verify && !spec.policy.analysis.is_enabled() && !self.analyzes_by_default(spec) {
             return false;
         }
         let Trace { values, reference } = self.trace(spec);
@@ -176,31 +196,10 @@ impl PreflightReport {
         distinct.into_iter().cloned().collect()
     }
 
-    /// Whether a new run lowers a value without an analysis.
-    pub(crate) fn lacks_analysis(&self, spec: &RunSpec) -> bool {
-        let is_requested = spec.policy.verify || spec.policy.analysis.is_enabled();
-        !is_requested && !self.is_resumed(spec) && !self.lowered_values(spec).is_empty()
-    }
-
-    pub(super) fn analysis_suggestion(&self, spec: &RunSpec) -> Option<String> {
-        let lowered = self.lowered_values(spec);
-        let current = self.current_values();
-        let mut present = current.iter().flat_map(ContainerResources::settings);
-        let only_adds_limits = !present.any(|value| lowered.contains(&value.slot.key));
-        let subject = if only_adds_limits { "new limits" } else { "lower values" };
-        self.lacks_analysis(spec).then(|| format!("{subject} {SUGGESTION}"))
-    }
-
-    /// Whether `--verify` asks for a trial pod. The warning also covers a limit that is only below the one with which the
-    /// pods started.
-    pub(crate) fn needs_trial(&self, spec: &RunSpec) -> bool {
-        let is_untested = self.safety.startup_warning.is_some() && self.safety.nature != Nature::Increase;
-        is_untested || self.lowered_values(spec).iter().any(|key| key.is_limit())
-    }
-
     /// The analysis of a new run, before Prometheus is asked. An urgent run has no time for that of `--verify`.
     pub(crate) fn choice(&self, spec: &RunSpec) -> Choice {
-        choose(&spec.policy.analysis, spec.policy.verify && !self.is_urgent(), &self.lowered_values(spec))
+        let verifies = (spec.policy.verify && !self.is_urgent()) || self.analyzes_by_default(spec);
+        choose(&spec.policy.analysis, verifies, &self.lowered_values(spec))
     }
 
     /// The queries that replace those of the run that this command resumes.
@@ -220,13 +219,6 @@ impl PreflightReport {
         spec.policy.analysis.promql.is_empty()
             && self.lowered_values(spec).iter().all(|key| !key.is_limit())
             && spec.policy.steps == Steps::default()
-    }
-
-    pub(crate) fn min_verified_duration(&self, spec: &RunSpec) -> Duration {
-        let mut policy = self.policy(spec);
-        policy.analysis.evaluators = vec![EvaluatorSpec::named(auto::NAME)];
-        policy.analysis.chosen.skips_middle_steps = self.skips_middle_steps(spec);
-        self.plan.min_duration(&policy)
     }
 }
 

@@ -9,6 +9,7 @@ mod autoscaling;
 pub(crate) mod branch;
 pub mod capacity;
 pub(crate) mod consent;
+pub(crate) mod default_checks;
 pub(crate) mod eligibility;
 pub(crate) mod error;
 pub(crate) mod hand_resize;
@@ -77,6 +78,8 @@ pub struct RunSpec {
     pub policy: Policy,
     /// The user has set the steps, the pause or an analysis.
     pub has_explicit_pace: bool,
+    /// Neither `--verify`, in any form, nor `--force` is given.
+    pub wants_default_checks: bool,
     /// The file, URL or object that the recommendation came from.
     pub origin: String,
     /// With `--from git`, what the recommendation was derived from.
@@ -125,7 +128,7 @@ pub struct PreflightReport {
     pub analysis_check: Result<Option<ServerTiming>, PreflightError>,
     /// The analysis settings with the discovered Prometheus and the evaluators that `auto` selected.
     pub resolved_analysis: Option<AnalysisPolicy>,
-    /// The startup check that `--verify` chose.
+    /// The startup check that `--verify` or the default chose.
     pub chosen_startup: Option<StartupMode>,
     /// What the run cannot check.
     pub not_checked: Vec<Gap>,

@@ -189,12 +189,6 @@ pub enum StartupWarning {
     EvictsOnlyReadyPod,
 }
 
-impl StartupWarning {
-    pub(crate) const fn lacks_check(&self) -> bool {
-        matches!(self, Self::NotTested | Self::Gap(_))
-    }
-}
-
 impl fmt::Display for StartupWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

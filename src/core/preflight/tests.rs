@@ -5,8 +5,6 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::ResourceKey;
-use crate::core::preflight::startup::StartupWarning;
-use crate::core::preflight::warnings::WarningKind;
 use crate::core::record::journal::Denial;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::policy::OnInfeasible;
@@ -112,20 +110,6 @@ fn a_denied_revision_is_refused() {
     preflight.record.compacted.denied.insert(spec.revision().full().to_owned(), denial.clone());
     let (workload, revision) = (preflight.workload.reference.clone(), spec.revision());
     assert_eq!(preflight.errors(&spec), [PreflightError::Denied { workload, revision, denial: Box::new(denial) }]);
-}
-
-#[rstest]
-#[case(StartupWarning::NotTested, false)]
-#[case(StartupWarning::EvictsOnlyReadyPod, true)]
-fn verify_settles_a_missing_check_but_no_downtime(#[case] startup: StartupWarning, #[case] stays: bool) {
-    let (mut preflight, spec) = fixture(WorkloadKind::Deployment, "requests.cpu=40m", "requests.cpu=20m", |_| {});
-    let text = startup.to_string();
-    preflight.safety.startup_warning = Some(startup);
-
-    let mut warnings = preflight.prompt_warnings(&spec);
-    warnings.remove(WarningKind::MissingCheck);
-
-    assert_eq!(warnings.into_texts().contains(&text.into()), stays);
 }
 
 #[test]

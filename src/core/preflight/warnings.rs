@@ -14,11 +14,9 @@ use crate::core::record::journal::Harm;
 use crate::core::record::persist;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WarningKind {
+enum WarningKind {
     /// A new value is too low for the usage.
     Usage,
-    /// `--verify` would settle it.
-    MissingCheck,
     Other,
 }
 
@@ -38,10 +36,6 @@ impl Warnings {
 
     fn add_as(&mut self, kind: WarningKind, texts: impl IntoIterator<Item = impl Into<Hint>>) {
         self.0.extend(texts.into_iter().map(|text| Warning { kind, text: text.into() }));
-    }
-
-    pub(crate) fn remove(&mut self, kind: WarningKind) {
-        self.0.retain(|warning| warning.kind != kind);
     }
 
     pub(crate) fn into_texts(self) -> Vec<Hint> {
@@ -97,12 +91,8 @@ impl PreflightReport {
         }
         warnings.add_as(WarningKind::Usage, hazards::warnings(of_usage, path));
         if is_new_run {
-            if let Some(startup) = &self.safety.startup_warning {
-                let kind = if startup.lacks_check() { WarningKind::MissingCheck } else { WarningKind::Other };
-                warnings.add_as(kind, [startup.to_string()]);
-            }
+            warnings.add(self.safety.startup_warning.as_ref().map(ToString::to_string));
             warnings.add(self.safety.health_note(spec));
-            warnings.add_as(WarningKind::MissingCheck, self.analysis_suggestion(spec));
             warnings.add(spec.policy.analysis.threshold_warnings());
         }
 

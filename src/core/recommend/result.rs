@@ -230,6 +230,7 @@ impl WorkloadRecommendation {
             branch: None,
             request: Request::default(),
             has_explicit_pace: false,
+            wants_default_checks: false,
             recommendation: self.recommendation()?,
             policy: Policy::default(),
             origin: "recommend".to_owned(),

@@ -1,6 +1,5 @@
 //! The rules of `resume`, `rollback` and `abort`: which run each applies to, and what it records first.
 
-use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadView;
@@ -31,8 +30,6 @@ pub struct ControlIntent {
     skipped_step: Option<usize>,
     /// The step after which the run was waiting for approval.
     approved_step: Option<usize>,
-    /// The user has answered that request for approval by a rollback, for this reason.
-    rejection: Option<Throttling>,
     /// Pods had the run's values at the prompt.
     has_pods_to_restore: bool,
     /// What a rollback undoes besides the run.
@@ -170,7 +167,6 @@ impl ControlAction {
                 run: number,
                 skipped_step,
                 approved_step,
-                rejection: None,
                 has_pods_to_restore,
                 replaced_edits: None,
                 withdraws_nothing: false,
@@ -226,17 +222,12 @@ impl ControlIntent {
             run: started.run - 1,
             skipped_step: None,
             approved_step: None,
-            rejection: None,
             has_pods_to_restore: true,
             replaced_edits: Some(replaced),
             withdraws_nothing: false,
             new_run: Some(Box::new(started)),
             unremovable: ContainerResources::new(),
         }
-    }
-
-    pub(crate) fn rejecting(self, rejection: Option<Throttling>) -> Self {
-        Self { rejection, ..self }
     }
 
     pub(super) fn leaving(self, unremovable: ContainerResources) -> Self {
@@ -289,11 +280,7 @@ impl ControlIntent {
             self.action.select_given_pods(record, self.skipped_step.is_some(), self.has_pods_to_restore)?;
         match self.approved_step.zip(rechecked.approved_step) {
             Some((confirmed, step)) if confirmed == step => {
-                let Some(finding) = &self.rejection else {
-                    return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
-                };
-                let cause = Cause::UnsafeDecrease { message: finding.to_string() };
-                return Ok(vec![Entry::RollbackStarted { cause, is_abort: false }]);
+                return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
             }
             Some((confirmed, current)) => return Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             None => {}

@@ -1,7 +1,6 @@
 //! Side effects of the state machine, as data. The engine performs them in order. `Record` always comes first, and no
 //! other effect runs until that write has succeeded.
 
-use crate::core::analysis::cpu_limit::CpuQuery;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView, Target};
@@ -11,6 +10,7 @@ use crate::core::record::journal::Entry;
 use crate::core::record::persist::PersistRequest;
 use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
+use crate::core::rollout::machine::cpu_guard::CpuQuery;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {

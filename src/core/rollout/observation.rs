@@ -1,6 +1,6 @@
 //! Inputs of the state machine: the time, cluster state, API responses and the request to stop.
 
-use crate::core::analysis::cpu_limit::CpuReadings;
+use crate::core::model::pod::current_usage::CurrentUsage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub struct Observation<'a> {
     /// The answer to a `HazardQuery`.
     pub readings: Option<Readings>,
     /// The answer to a `CpuQuery`.
-    pub cpu: Option<CpuReadings>,
+    pub cpu: Option<CurrentUsage>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
     pub outage: Option<(Timestamp, String)>,
     pub budget: DisruptionBudget,

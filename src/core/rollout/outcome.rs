@@ -1,6 +1,5 @@
 //! What a command did to one workload. Exit codes, labels, the failure budget and promotion all derive from it.
 
-use crate::core::analysis::cpu_limit::Throttling;
 use serde::{Serialize, Serializer};
 
 use super::fleet::approval::Incomplete;
@@ -125,11 +124,6 @@ impl Outcome {
     /// Whether the workload is in the requested state, without exceptions.
     pub const fn is_success(&self) -> bool {
         matches!(self, Self::Unchanged | Self::NothingToDo | Self::Done(_))
-    }
-
-    pub(crate) fn throttling_question(&self) -> Option<&Throttling> {
-        let Self::Unfinished(StopReason::AwaitingApproval { throttling, .. }) = self else { return None };
-        throttling.as_deref()
     }
 
     pub(crate) const fn awaits_approval(&self) -> bool {

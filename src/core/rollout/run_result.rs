@@ -1,6 +1,5 @@
 //! The result of a run, which is its last event.
 
-use crate::core::analysis::cpu_limit::Throttling;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -101,9 +100,6 @@ pub struct RunResult {
     /// The pods that were not ready when a rollback began to lower their values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unready_before_rollback: Vec<NamedPod>,
-    /// What the last look at the end of a pause has found, unless the values were rolled back.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub throttling: Option<Throttling>,
     /// Someone has raised a value in the template since the run was confirmed, so `resume` would refuse.
     #[serde(skip)]
     pub is_overtaken: bool,

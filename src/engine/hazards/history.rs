@@ -1,7 +1,7 @@
 //! Reads what Prometheus knows against a lower limit, for all workloads of a command together.
 //!
 //! The first workload that needs a figure reads it for the others too, so the number of queries hardly depends on theirs.
-//! A command that lowers no limit sends none.
+//! A command that lowers nothing sends none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
@@ -38,7 +38,8 @@ type Answer = Result<BTreeMap<String, Extremes>, String>;
 /// The state that the workloads of one cluster share.
 #[derive(Default)]
 pub(crate) struct SharedHistory {
-    expected: std::sync::Mutex<BTreeSet<WorkloadRef>>,
+    /// With the keys of the values that each may lower.
+    expected: std::sync::Mutex<BTreeMap<WorkloadRef, BTreeSet<ResourceKey>>>,
     /// Locked during a read, so that the other workloads wait for its answer.
     batches: tokio::sync::Mutex<Vec<Batch>>,
 }
@@ -51,9 +52,15 @@ struct Batch {
 }
 
 impl SharedHistory {
-    /// Announces workloads whose history the command may need.
-    pub(crate) fn expect<'a>(&self, workloads: impl IntoIterator<Item = &'a WorkloadRef>) {
-        self.expected.lock().unwrap_or_else(PoisonError::into_inner).extend(workloads.into_iter().cloned());
+    /// Announces a workload whose history the command may need.
+    pub(crate) fn expect(&self, workload: &WorkloadRef, keys: BTreeSet<ResourceKey>) {
+        self.expected.lock().unwrap_or_else(PoisonError::into_inner).insert(workload.clone(), keys);
+    }
+
+    fn expecting(&self, figures: &[Figure]) -> Vec<WorkloadRef> {
+        let needs = |key: &ResourceKey| if figures == CPU { key.is_cpu() } else { *key == ResourceKey::LimitsMemory };
+        let expected = self.expected.lock().unwrap_or_else(PoisonError::into_inner);
+        expected.iter().filter(|(_, keys)| keys.iter().any(needs)).map(|(workload, _)| workload.clone()).collect()
     }
 }
 
@@ -68,11 +75,10 @@ impl PreflightRunner<'_> {
         readings: &mut Readings,
     ) {
         let mut cpu_limits = write.lowered.settings().filter(|value| value.slot.key == ResourceKey::LimitsCpu);
-        if cpu_limits.any(|limit| readings.usage.peak(&limit.slot).is_none()) {
-            match self.extremes(source, workload, CPU).await {
-                Ok(containers) => add_cpu_usage(&containers, replicas, readings),
-                Err(reason) => readings.not_checked.push(format!("the CPU usage is not checked: {reason}")),
-            }
+        if cpu_limits.any(|limit| readings.usage.peak(&limit.slot).is_none())
+            && let Err(reason) = self.add_cpu_usage(source, workload, replicas, readings).await
+        {
+            readings.not_checked.push(format!("the CPU usage is not checked: {reason}"));
         }
 
         let limits = write.lowered_memory_limits();
@@ -87,6 +93,22 @@ impl PreflightRunner<'_> {
         if !readings.history.is_empty() && limits.settings().any(|limit| readings.exceed(&limit)) {
             self.add_page_cache(source, workload, &mut readings.history).await;
         }
+    }
+
+    pub(in crate::engine) async fn add_cpu_usage(
+        &self,
+        source: &PrometheusSource,
+        workload: &WorkloadRef,
+        replicas: &[&PodView],
+        readings: &mut Readings,
+    ) -> Result<(), String> {
+        for (name, extremes) in self.extremes(source, workload, CPU).await? {
+            for pod in replicas {
+                let cpu = extremes.cpu.get(&pod.name).copied().map(Millicores::new);
+                readings.usage.add(&name, &pod.name, Amounts { cpu, memory: None });
+            }
+        }
+        Ok(())
     }
 
     /// Without an answer, the whole working set counts.
@@ -129,10 +151,8 @@ impl PreflightRunner<'_> {
         // Discovery looks for the series of the first one.
         let mut workloads = vec![workload.clone()];
         let is_open =
-            |other: &&WorkloadRef| *other != workload && alike.clone().all(|batch| !batch.answers.contains_key(*other));
-        workloads.extend(
-            self.history.expected.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(is_open).cloned(),
-        );
+            |other: &WorkloadRef| other != workload && alike.clone().all(|batch| !batch.answers.contains_key(other));
+        workloads.extend(self.history.expecting(figures).into_iter().filter(is_open));
 
         let answers = Box::pin(self.read_batch(source, workloads, figures)).await;
         let answer = answers.get(workload).cloned().unwrap_or_else(|| Ok(BTreeMap::new()));
@@ -185,14 +205,5 @@ fn answer_of(usage: WorkloadUsage) -> Answer {
     match usage.incomplete.clone() {
         Some(reason) if usage.may_be_foreign || usage.coverage != Coverage::ThesePods => Err(reason),
         Some(_) | None => Ok(usage.into_extremes()),
-    }
-}
-
-fn add_cpu_usage(containers: &BTreeMap<String, Extremes>, replicas: &[&PodView], readings: &mut Readings) {
-    for (name, extremes) in containers {
-        for pod in replicas {
-            let cpu = extremes.cpu.get(&pod.name).copied().map(Millicores::new);
-            readings.usage.add(name, &pod.name, Amounts { cpu, memory: None });
-        }
     }
 }

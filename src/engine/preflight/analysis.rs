@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::PreflightRunner;
-use crate::core::analysis::auto::{self, Availability};
+use crate::core::analysis::auto::{self, Availability, Candidate};
 use crate::core::analysis::caveat::GapReason;
 use crate::core::analysis::choice::Strictness;
 use crate::core::analysis::evaluator::{evaluators, reads_container_metrics};
@@ -14,7 +14,7 @@ use crate::core::analysis::evaluators::IDLE_PODS;
 use crate::core::analysis::http::HttpSource;
 use crate::core::analysis::measurement::expected::ExpectedPods;
 use crate::core::analysis::measurement::gate::ServerTiming;
-use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
+use crate::core::analysis::policy::{AnalysisPolicy, Chosen, EvaluatorSpec};
 use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, query_range};
 use crate::core::analysis::series::metric_names::{CPU, MEMORY};
 use crate::core::analysis::series::selector::{SelectorScope, SeriesSelector};
@@ -24,20 +24,26 @@ use crate::core::analysis::source::clusters::MixedClusters;
 use crate::core::analysis::source::coverage::Coverage;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::metrics::{ClockReading, DiscoveryFailure, Metrics, MetricsError, Prometheus, detect, discover};
 
 impl Strictness {
-    fn availability(self, checked: Result<MetricsPreflight, GapReason>) -> Availability {
+    /// A limit throttles as soon as a load begins, so its evaluator stays even for idle pods.
+    fn availability(self, candidate: &Candidate, checked: Result<MetricsPreflight, GapReason>) -> Availability {
         match checked {
-            Ok(checked) if checked.lacks_load && self == Self::BestEffort => {
+            Ok(checked) if checked.lacks_load && self == Self::BestEffort && !is_throttling(candidate) => {
                 Availability::Unavailable(GapReason::Other(IDLE_PODS.to_owned()))
             }
             Ok(checked) => checked.availability,
             Err(reason) => Availability::Unavailable(reason),
         }
     }
+}
+
+fn is_throttling(candidate: &Candidate) -> bool {
+    candidate.lowered_key == Some(ResourceKey::LimitsCpu)
 }
 
 impl PreflightRunner<'_> {
@@ -49,7 +55,7 @@ impl PreflightRunner<'_> {
         Ok(Some(Box::new(self.prometheus.connect(&policy.prometheus, self.connection, namespace)?)))
     }
 
-    /// The Prometheus to use for these pods: `source` if it is configured, or else the only discovered server that has
+    /// The Prometheus to use for these pods: `source` if it is configured, or else the first discovered server that has
     /// their series. A discovered server is reported in `notices`.
     pub(crate) async fn find_prometheus(
         &self,
@@ -120,7 +126,6 @@ impl PreflightRunner<'_> {
             return Ok(spec.policy.analysis.is_enabled().then_some(timing));
         }
         let unusable = PreflightError::AnalysisUnusable;
-        let query_failed = |error: MetricsError| unusable(error.to_string());
         let mut policy = self.with_prometheus(spec, "the analysis", &mut report.notices).await?.policy.analysis;
         let metrics =
             self.prometheus.connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
@@ -148,11 +153,12 @@ impl PreflightRunner<'_> {
             }
         }
         if policy.selects(auto::NAME) {
-            let mut results = Vec::new();
+            let (mut results, mut was_idle) = (Vec::new(), false);
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
                     let checked = checked.inspect(|checked| merge_result(checked, &mut timing, report));
-                    results.push((candidate.clone(), strictness.availability(checked)));
+                    was_idle |= is_throttling(&candidate) && checked.as_ref().is_ok_and(|checked| checked.lacks_load);
+                    results.push((candidate.clone(), strictness.availability(&candidate, checked)));
                 }
             }
             auto::name_missing_series(&mut results, &policy, coverage);
@@ -167,7 +173,7 @@ impl PreflightRunner<'_> {
                 return Ok(None);
             }
             policy.evaluators = selection.evaluators;
-            policy.chosen = selection.chosen;
+            policy.chosen = Chosen { was_idle: was_idle && strictness == Strictness::BestEffort, ..selection.chosen };
             announce_evaluators(report, selection.summary);
             report.not_checked.extend(selection.not_checked);
         }
@@ -176,6 +182,11 @@ impl PreflightRunner<'_> {
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))
     }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn query_failed(error: MetricsError) -> PreflightError {
+    PreflightError::AnalysisUnusable(error.to_string())
 }
 
 fn announce_evaluators(report: &mut PreflightReport, summary: String) {

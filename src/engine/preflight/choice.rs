@@ -2,7 +2,7 @@
 //!
 //! - `--verify` refuses a workload if its Prometheus fails, an analysis setting cannot work, or a check in the plan has
 //!   become impossible.
-//! - It lists throttling as not checked for idle pods.
+//! - The default does the same for a Prometheus that the user has named. A discovered one that fails counts as none.
 //! - If the pods already have the values, `--verify` checks only those that an aborted run left.
 
 use super::analysis::expected_pods;
@@ -36,6 +36,13 @@ impl PreflightRunner<'_> {
         let Choice { evaluators, strictness, not_requested } = report.choice(spec);
         report.not_checked.extend(not_requested);
         let named = &spec.policy.analysis;
+        let is_by_default = strictness == Strictness::BestEffort && !spec.policy.verify && !named.is_enabled();
+        if is_by_default && spec.request.has_untrusted_prometheus {
+            let reason =
+                "the downloaded Prometheus settings would send your credentials; --verify asks you to confirm that";
+            report.not_checked.push(Gap::whole(OptionalCheck::Metrics, GapReason::Other(reason.to_owned())));
+            return Ok(());
+        }
         let mut chosen = spec.clone();
         chosen.policy.analysis.evaluators = evaluators;
 
@@ -52,6 +59,14 @@ impl PreflightRunner<'_> {
                 let reason = if lacks_series { GapReason::NoSeriesAtAll } else { GapReason::NoPrometheus(reason) };
                 report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
             }
+            Err(error) if is_by_default && !named.prometheus.is_configured() => {
+                let reason = GapReason::NoPrometheus(format!("the discovered one is unusable: {error}"));
+                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
+            }
+            Err(error) if is_by_default => {
+                let message = format!("{error}; to go on without the default checks, add --verify=false");
+                report.analysis_check = Err(PreflightError::MetricsUnavailable(message));
+            }
             // The run may reach a Prometheus that a plan cannot.
             Err(error) if !is_run && named.is_enabled() && !named.selects(auto::NAME) => {
                 report.input_warnings.push(format!("a rollout from here would be refused: {error}"));
@@ -63,6 +78,7 @@ impl PreflightRunner<'_> {
         let skips_middle_steps = strictness == Strictness::BestEffort && report.skips_middle_steps(spec);
         if let Some(analysis) = &mut report.resolved_analysis {
             analysis.chosen.skips_middle_steps = skips_middle_steps;
+            analysis.chosen.is_by_default = is_by_default;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::{PreflightDepth, PreflightRunner};
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::hazards::{Readings, Wanted, Write};
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::engine::hazards::HazardReader;
@@ -43,6 +44,11 @@ impl<'a> PreflightRunner<'a> {
 
         if is_judged && !preflight.is_resumed(spec) && !spec.request.has_untrusted_prometheus {
             let source = &spec.policy.analysis.prometheus;
+            let mut cuts = write.lowered_in_place.settings().filter(|value| value.slot.key == ResourceKey::RequestsCpu);
+            if spec.wants_default_checks && cuts.any(|request| readings.usage.peak(&request.slot).is_none()) {
+                // A request above an unknown usage is no hazard, so a failure needs no warning.
+                Box::pin(self.add_cpu_usage(source, &workload.reference, replicas, &mut readings)).await.ok();
+            }
             Box::pin(self.add_history(source, &workload.reference, replicas, &write, &mut readings)).await;
         }
         readings

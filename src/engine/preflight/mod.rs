@@ -73,6 +73,8 @@ pub struct PreflightRunner<'a> {
 pub enum PreflightDepth {
     /// No server-side dry run.
     Client,
+    /// For a survey that nobody confirms: like `Client`, with the choice of the default checks where a run has any.
+    Brief,
     /// For `recommend`, which needs no write permission: like `Plan`, without the dry run.
     Recommendation,
     /// For a plan, which also works without permission to read the record.
@@ -254,6 +256,8 @@ impl PreflightRunner<'_> {
         if depth != PreflightDepth::Recommendation {
             readings.annotations = Some(self.annotations(&preflight.workload).await);
         }
+        // Without the metrics API, the history has the CPU usage.
+        preflight.usage.merge(&readings.usage);
         preflight.note_amounts(spec, &replicas);
         preflight.find_hazards(spec, &replicas, &readings);
         if let Some(annotations) = &readings.annotations {
@@ -268,7 +272,8 @@ impl PreflightRunner<'_> {
         }
         let may_start =
             || preflight.has_work(spec) && preflight.errors(spec).iter().all(PreflightError::is_lack_of_room);
-        if matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Run) && may_start() {
+        let is_thorough = matches!(depth, PreflightDepth::Plan | PreflightDepth::Review | PreflightDepth::Run);
+        if (is_thorough || (depth == PreflightDepth::Brief && preflight.has_default_checks(spec))) && may_start() {
             self.final_checks(preflight, spec, &pods, depth).await?;
         }
         // An analysis adds the usage that Prometheus knows.
@@ -404,10 +409,7 @@ impl PreflightRunner<'_> {
             preflight.not_checked.extend(standby);
         }
         Box::pin(self.choose_analysis(preflight, spec, pods, is_run)).await?;
-        if spec.policy.verify && !preflight.is_urgent() {
-            Box::pin(self.choose_startup_check(preflight, spec, pods)).await?;
-        }
-        Ok(())
+        Box::pin(self.choose_startup_check(preflight, spec, pods)).await
     }
 
     /// Checks what the run needs for evictions, container restarts and persistence.

@@ -1,4 +1,4 @@
-//! The startup check of `--verify`: adds a trial pod if the change needs one, or notes why there can be none.
+//! The startup check of `--verify` and of the default: adds a trial pod if the change needs one, or notes why there can be none.
 
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{RbacFeature, permissions_for};
@@ -21,7 +21,7 @@ impl PreflightRunner<'_> {
         spec: &RunSpec,
         pods: &[PodView],
     ) -> Result<(), PreflightFailure> {
-        if spec.policy.verify_startup.is_none() && report.needs_trial(spec) {
+        if spec.policy.verify_startup.is_none() && report.wants_trial(spec) {
             report.safety.startup_warning = None;
             match self.check_trial(report, spec, pods).await? {
                 Ok(standby) => {

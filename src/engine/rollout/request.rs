@@ -1,8 +1,5 @@
 //! The inputs of a run, shared by the runner and its reconcile loop: the request and the clients that execute it.
 
-use crate::core::rollout::machine::throttling::OnThrottling;
-use crate::engine::cpu_limit::CpuReader;
-use crate::engine::cpu_limit::CpuSources;
 use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
@@ -30,8 +27,6 @@ pub(crate) struct Runner<'a, S> {
     pub clock: &'a dyn Clock,
     /// `None` without an analysis.
     pub metrics: Option<&'a dyn Metrics>,
-    /// `None` if the pauses of this run look at nothing.
-    pub cpu: Option<&'a CpuReader<'a>>,
     /// Tells the deploy command when the workload is held and applying is safe.
     pub deploy_gate: &'a DeployGate,
     /// Shared with the other runs of this process, if any.
@@ -64,8 +59,6 @@ pub(crate) struct RunRequest {
     pub hazards: Vec<Hazard>,
     /// A person has confirmed this workload at a prompt of its own, which has named those hazards.
     pub is_confirmed_at_prompt: bool,
-    pub on_throttling: OnThrottling,
-    pub cpu_sources: CpuSources,
 }
 
 impl RunRequest {

@@ -24,6 +24,8 @@ const MAX_PROMPT_ROWS: usize = 40;
 /// The most refusals, and the most warnings, that are listed.
 const MAX_NOTES: usize = 20;
 
+const NOTABLE_WAIT: Duration = Duration::from_mins(1);
+
 pub(crate) const KEEP_GOING_ADVICE: &str =
     "to roll out the others, name only them, or add --keep-going, which also goes on after a failure";
 
@@ -144,8 +146,13 @@ impl PlanTable<'_> {
             (count, _) => (state_style::WARNING, format!("{count} to change ({pods})")),
         };
         let summary = format!("{symbol} {}, {effect}{}", parts.join(", "), requests_delta_text(delta));
-        let time = (!self.min_duration.is_zero())
-            .then(|| format!("  The rollout takes at least {}.", humantime::format_duration(self.min_duration)));
+        let waiting = planned.iter().filter(|member| member.min_duration >= NOTABLE_WAIT).count();
+        let is_in_sequence = self.min_duration >= planned.iter().map(|member| member.min_duration).sum::<Duration>();
+        let faster =
+            if waiting > 1 && is_in_sequence { " With --parallel, the workloads wait side by side." } else { "" };
+        let time = (!self.min_duration.is_zero()).then(|| {
+            format!("  The rollout takes at least {}.{faster}", humantime::format_duration(self.min_duration))
+        });
         // The error that follows the table of a rollout says the same.
         let is_stopped = !self.is_abridged && self.items.iter().any(|item| item.member.start == Start::HeldBack);
         let stop = is_stopped.then(|| format!("  A refused workload stops the rollout; {KEEP_GOING_ADVICE}."));

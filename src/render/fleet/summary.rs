@@ -1,6 +1,5 @@
 //! The fleet summary: a row per workload with failures last, and the totals.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
@@ -12,7 +11,6 @@ use super::table::table;
 use super::{PlanTable, keeps_values, member_name, outcome_text, requests_delta_text};
 use crate::core::base::exit::Exit;
 use crate::core::base::name_list::name_list;
-use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::startup::{NOT_TESTED, StartupWarning};
 use crate::core::record::evidence::Checks;
 use crate::core::record::evidence::scope::CheckScope;
@@ -101,25 +99,9 @@ impl Summary {
         text + &self.totals_line(totals)
             + "\n"
             + if totals.again.lacks_changes { LEFT_OUT } else { "" }
-            + &self.undo_of_throttling(totals)
             + &self.other_decreases(totals)
             + &self.drop_unmeasured(totals).unwrap_or_default()
             + &partial_merge(totals, &self.flags).unwrap_or_else(|| next_commands(totals, &self.flags))
-    }
-
-    /// One command for each context.
-    fn undo_of_throttling(&self, totals: &FleetTotals) -> String {
-        let mut by_context = BTreeMap::<_, Vec<_>>::new();
-        let can_undo = |item: &&FleetItem| item.outcome.throttling.as_ref().is_some_and(|finding| !finding.is_added);
-        for FleetItem { member, .. } in totals.items.iter().filter(can_undo) {
-            by_context.entry(member.context.as_deref()).or_default().push(&member.workload);
-        }
-
-        let lines = by_context.into_iter().filter_map(|(context, workloads)| {
-            let command = Suggestion::kapr("rollback").on_each(workloads)?;
-            Some(labeled("to undo throttling", &self.flags.for_member(context).show(command)))
-        });
-        lines.collect()
     }
 
     fn drop_unmeasured(&self, totals: &FleetTotals) -> Option<String> {
@@ -163,10 +145,9 @@ impl Summary {
     fn totals_line(&self, totals: &FleetTotals) -> String {
         let succeeded = totals.items.iter().filter(|item| item.outcome.is_success()).count();
         let workloads = text::plural(totals.items.len(), "workload");
-        let is_throttled = totals.items.iter().any(|item| item.outcome.throttling.is_some());
         let (symbol, style) = match totals.exit {
-            Exit::Done if !is_throttled => (state_style::GOOD, TextStyle::Good),
-            Exit::Done | Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
+            Exit::Done => (state_style::GOOD, TextStyle::Good),
+            Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
         let is_idle = |item: &&FleetItem| matches!(item.outcome.outcome, Outcome::Unchanged | Outcome::NothingToDo);

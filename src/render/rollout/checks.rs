@@ -153,6 +153,8 @@ pub(crate) fn single_replicas<'a>(members: impl Iterator<Item = &'a FleetMember>
     about_members(members.filter(|member| member.is_single).map(|member| (member, Diagnostic::note(ONE_REPLICA))))
 }
 
+pub(crate) const HIDDEN_TRIAL_LOG: &str = "The trial pod's log is shown only at a terminal, or with -v.\n";
+
 /// Each line has a prefix, and GitHub's older markers are broken up, so that a CI runner takes none for a command.
 pub(crate) fn trial_log(TrialLog { pod, container, text: log }: &TrialLog) -> String {
     const MAX_CHARACTERS: usize = 500;
@@ -167,7 +169,7 @@ pub(crate) fn trial_log(TrialLog { pod, container, text: log }: &TrialLog) -> St
 }
 
 /// What lowering these values can do to pods that stay ready.
-pub(crate) fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
+fn possible_harms(lowered: BTreeSet<ResourceKey>) -> String {
     let harms = lowered.into_iter().map(|key| match key {
         ResourceKey::RequestsCpu => "CPU contention",
         ResourceKey::RequestsMemory => "usage above the memory request",
@@ -189,8 +191,7 @@ pub(super) fn unchecked_harm_note(result: &RunResult) -> Option<Diagnostic> {
     }
 
     let cuts = lowered(&result.target, result.pods.iter().map(|pod| &*pod.baseline));
-    let mut keys = cuts.settings().map(|cut| cut.slot.key).collect::<BTreeSet<_>>();
-    keys.retain(|key| *key != ResourceKey::LimitsCpu || result.throttling.is_none());
+    let keys = cuts.settings().map(|cut| cut.slot.key).collect::<BTreeSet<_>>();
     (!keys.is_empty()).then(|| Diagnostic::warning(format!("the pods were not checked for {}", possible_harms(keys))))
 }
 

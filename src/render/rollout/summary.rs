@@ -80,8 +80,6 @@ impl Summary {
         let is_stopped = matches!(result.conclusion, Conclusion::Stopped(_));
         let is_uneventful = (result.outcome.is_success() || is_stopped) && result.preempted.is_empty();
         let lines = match self.detail {
-            // The question follows.
-            _ if result.outcome.throttling_question().is_some() => vec![self.outcome_line(result)],
             Detail::Brief(_) if self.place.position.is_some() && is_uneventful => vec![self.outcome_line(result)],
             Detail::Brief(columns) if result.outcome.is_success() && result.conclusion.is_validated() => {
                 self.brief_lines(result, columns)
@@ -105,9 +103,7 @@ impl Summary {
 
         let step = result.next.iter().take_while(|next| next.measures()).count();
         let next = result.next.iter().enumerate().filter(|(index, next)| *index <= step || next.is_follow_up());
-        let undo = result.undo_of_throttling();
-        let others = next.map(|(_, command)| command).filter(|command| Some(*command) != undo.as_ref());
-        let next = self.command_lines(undo.iter().chain(others));
+        let next = self.command_lines(next.map(|(_, command)| command));
         let rows: usize = lines.iter().chain(&next).map(|line| line.width().div_ceil(columns.max(1))).sum();
         if rows < BRIEF_ROWS {
             lines.push(self.workload_line(result));
@@ -145,9 +141,7 @@ impl Summary {
             Verb::Rollback => !has_follow_up,
             _ => true,
         };
-        let undo = result.undo_of_throttling();
-        let others = result.next.iter().filter(is_shown).filter(|command| Some(*command) != undo.as_ref());
-        lines.extend(self.command_lines(undo.iter().chain(others)));
+        lines.extend(self.command_lines(result.next.iter().filter(is_shown)));
         lines
     }
 

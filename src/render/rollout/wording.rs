@@ -4,7 +4,6 @@
 
 use super::change;
 use super::state_style::{self, StateStyle};
-use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::model::pod::resize_errors::shorten_capacity_error;
 use crate::core::model::recommendation::steps::{Share, describe_uncovered};
 use crate::core::model::resources::{ContainerResources, NO_ADDED_VALUES, ResourceKey, format_values};
@@ -201,10 +200,8 @@ pub(crate) fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
     let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
     // The steps can pass although the command fails, for example if a signal ends the adoption.
-    let success = |message: String| match &result.throttling {
-        Some(finding) => warning(message + &throttling_suffix(result, finding)),
-        None if result.outcome.is_success() => (state_style::GOOD, TextStyle::Good, message),
-        None => warning(message),
+    let success = |message: String| {
+        if result.outcome.is_success() { (state_style::GOOD, TextStyle::Good, message) } else { warning(message) }
     };
     if result.outcome == Outcome::Outgrown {
         let (values, except) = (values_in_result(result, &result.target), except_suffix(result, EXCLUDED));
@@ -257,23 +254,6 @@ pub(crate) fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         }
         Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
         Conclusion::Stopped(stop) => warning(stopped(stop, result.is_rolling_back)),
-    }
-}
-
-/// `, and are throttled 60% of the time`.
-fn throttling_suffix(result: &RunResult, finding: &Throttling) -> String {
-    let has_only_ready_pods = result.pods.iter().all(|pod| pod.state == PodState::Ready);
-    let is_about_all = has_only_ready_pods && finding.pods == result.pods.len() && result.target.len() == 1;
-    let state = finding.state();
-    if !is_about_all {
-        return format!("; container {} is {state} in {}", finding.container, text::plural(finding.pods, "pod"));
-    }
-
-    let (subject, verb) = if finding.pods == 1 { ("the pod", "is") } else { ("the pods", "are") };
-    if result.conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) {
-        format!(", and {verb} {state}")
-    } else {
-        format!("; {subject} {verb} {state}")
     }
 }
 
@@ -334,7 +314,6 @@ fn stopped(stop: &StopReason, is_rolling_back: bool) -> String {
     match stop {
         StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
         StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),
-        StopReason::AwaitingApproval { throttling: Some(finding), .. } => format!("paused: {finding}"),
         StopReason::AwaitingApproval { .. } => "paused: the next step needs approval".to_owned(),
         StopReason::Inconclusive { evaluator, message, .. } => {
             let (evaluator, message) = (text::sanitize(evaluator), text::sanitize(message));

@@ -305,12 +305,7 @@ impl<'a> Fleet<'a> {
         let is_stuck = self.error.as_ref().is_some_and(|error| !matches!(error.kind, ErrorKind::Stopped(_)));
         let has_failure = self.outcomes.iter().flatten().any(|ended| ended.outcome.counts_as_failure());
         let lacks_budget = !matches!(self.options.mode.after_failure, AfterFailure::Tolerate { .. });
-        let remedy = match (self.options.has_added_verify, lacks_budget && (has_failure || is_stuck)) {
-            (true, true) => " --verify --keep-going",
-            (true, false) => " --verify",
-            (false, true) => " --keep-going",
-            (false, false) => "",
-        };
+        let remedy = if lacks_budget && (has_failure || is_stuck) { " --keep-going" } else { "" };
         let command_line = Scope::current().command_line().map(|line| line + remedy);
         let reads_stdin = selection.is_some_and(|selection| selection.filename.iter().any(|file| file == "-"));
 

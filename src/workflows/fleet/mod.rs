@@ -12,7 +12,6 @@ pub(crate) mod preview;
 mod prompt;
 mod shared_room;
 mod survey;
-mod verify_offer;
 
 use std::time::Duration;
 
@@ -21,9 +20,8 @@ use self::lineup::{line_up, take_refusal};
 pub(crate) use self::options::Options;
 use self::prompt::prompt;
 use self::survey::{Kept, Surveyed, survey};
-use self::verify_offer::Agreement;
 use crate::cli::environment::Scope;
-use crate::cli::ui::confirm::{PromptAnswer, ask_or_exit};
+use crate::cli::ui::confirm::confirm;
 use crate::cli::ui::streams::{say, stderr_columns, write_stderr_verbatim};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::mode::{AfterRefusal, View};
@@ -40,16 +38,6 @@ pub(crate) async fn confirm_and_execute(
     targets: Vec<Target<'_>>,
     clusters: &Clusters,
     options: Options<'_>,
-) -> CommandResult<CommandOutcome> {
-    Box::pin(survey_and_confirm(targets, clusters, options, None)).await
-}
-
-/// `agreement` is the plan at whose prompt the user has chosen `--verify`.
-async fn survey_and_confirm(
-    targets: Vec<Target<'_>>,
-    clusters: &Clusters,
-    options: Options<'_>,
-    agreement: Option<Agreement>,
 ) -> CommandResult<CommandOutcome> {
     let depth = survey_depth(&targets, options);
     let mut workloads = survey(targets, clusters, depth, Kept::Summaries).await;
@@ -69,17 +57,10 @@ async fn survey_and_confirm(
         return Err(refusal);
     }
 
-    let is_agreed = agreement.is_some_and(|agreement| agreement.extend_to(&mut workloads));
-    if has_pending && !options.is_dry_run && !is_agreed {
+    if has_pending && !options.is_dry_run {
         show_plan(&workloads, options);
-        match ask(&workloads, options).await? {
-            PromptAnswer::No => return Ok(CommandOutcome::Cancelled),
-            PromptAnswer::Yes => {}
-            PromptAnswer::Verify => {
-                let agreement = Some(Agreement::of(&workloads));
-                let targets = workloads.iter().filter_map(|surveyed| surveyed.target.verified()).collect();
-                return Box::pin(survey_and_confirm(targets, clusters, options.verifying(), agreement)).await;
-            }
+        if !options.yes && !confirm(prompt(&workloads, options), false)? {
+            return Ok(CommandOutcome::Cancelled);
         }
     }
 
@@ -93,14 +74,7 @@ fn survey_depth(targets: &[Target<'_>], options: Options<'_>) -> PreflightDepth 
     let has_checks = specs.any(|spec| spec.policy.verify || spec.policy.analysis.is_enabled());
     let leaves_out = options.mode.after_refusal != AfterRefusal::StopAll;
     let is_brief = options.depth == PreflightDepth::Run && options.yes && leaves_out && !has_checks;
-    if is_brief { PreflightDepth::Client } else { options.depth }
-}
-
-async fn ask(workloads: &[Surveyed<'_>], options: Options<'_>) -> CommandResult<PromptAnswer> {
-    if options.yes {
-        return Ok(PromptAnswer::Yes);
-    }
-    ask_or_exit(&Box::pin(verify_offer::add_to(prompt(workloads, options), workloads, options)).await)
+    if is_brief { PreflightDepth::Brief } else { options.depth }
 }
 
 fn assign_settings(workloads: &mut [Surveyed<'_>], view: View) {
@@ -161,17 +135,9 @@ fn schedule_slots(workloads: &[&Surveyed<'_>], waves: Option<&Waves>) -> Vec<Sch
 
 /// The least time for the pending workloads.
 fn planned_duration(workloads: &[Surveyed<'_>], options: Options<'_>) -> Duration {
-    total_duration(workloads, options, |surveyed| surveyed.member.min_duration)
-}
-
-fn total_duration(
-    workloads: &[Surveyed<'_>],
-    options: Options<'_>,
-    duration_of: fn(&Surveyed<'_>) -> Duration,
-) -> Duration {
     let mut pending = workloads.iter().filter(|surveyed| surveyed.is_pending()).collect::<Vec<_>>();
     pending.sort_by(|left, right| left.member.sort_key().cmp(&right.member.sort_key()));
-    let durations = pending.iter().map(|surveyed| duration_of(surveyed)).collect::<Vec<_>>();
+    let durations = pending.iter().map(|surveyed| surveyed.member.min_duration).collect::<Vec<_>>();
 
     let parallel = options.mode.parallel;
     let scheduler = FleetScheduler::new(schedule_slots(&pending, options.waves), parallel.resolve(pending.len()), 0);

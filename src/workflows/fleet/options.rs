@@ -5,7 +5,7 @@ use crate::cli::args::fleet::FleetArgs;
 use crate::cli::args::rollout::{DryRun, RolloutArgs};
 use crate::cli::args::selection::SelectionArgs;
 use crate::core::rollout::control::ControlAction;
-use crate::core::rollout::fleet::mode::{ModeRequest, RunMode};
+use crate::core::rollout::fleet::mode::RunMode;
 use crate::core::rollout::fleet::promotion::WaveGate;
 use crate::core::rollout::fleet::{FleetStarted, MaxFailed, Parallel, Waves};
 use crate::engine::preflight::PreflightDepth;
@@ -16,8 +16,6 @@ use crate::workflows::pipeline::{Coverage, Target};
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct Options<'a> {
     pub mode: RunMode,
-    /// What the mode of a rollout was derived from.
-    request: ModeRequest,
     pub(super) waves: Option<&'a Waves>,
     /// The first words of the prompt.
     pub(super) action: &'static str,
@@ -33,8 +31,6 @@ pub(crate) struct Options<'a> {
     pub(super) is_unread: bool,
     /// A plan precedes the prompt.
     pub(super) has_plan: bool,
-    /// The user has answered the prompt with `v`, so the command line lacks `--verify`.
-    pub(super) has_added_verify: bool,
     /// The depth of the survey.
     pub(super) depth: PreflightDepth,
     /// How the workloads of a rollout were selected.
@@ -47,7 +43,6 @@ impl<'a> Options<'a> {
         let request = args.mode_request(targets.iter().filter_map(Target::spec));
         Self {
             mode: RunMode::of_rollout(request),
-            request,
             waves: args.fleet.waves.as_ref(),
             action: "Resize",
             unchanged_label: "already at the values",
@@ -57,7 +52,6 @@ impl<'a> Options<'a> {
             is_partial: coverage.is_partial,
             is_unread: coverage.has_unread_values,
             has_plan: true,
-            has_added_verify: false,
             depth: args.survey_depth(),
             selection: Some(args.selection()),
             require_canary: args.git.require_canary,
@@ -67,7 +61,6 @@ impl<'a> Options<'a> {
     pub(crate) fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>, coverage: &'a Coverage) -> Self {
         Self {
             mode: RunMode::of_control(fleet.parallel, fleet.max_failed),
-            request: ModeRequest::default(),
             waves: fleet.waves.as_ref(),
             action: match request.action {
                 ControlAction::Resume => "Resume the runs on",
@@ -81,17 +74,10 @@ impl<'a> Options<'a> {
             is_partial: coverage.is_partial,
             is_unread: false,
             has_plan: false,
-            has_added_verify: false,
             depth: PreflightDepth::Client,
             selection: None,
             require_canary: false,
         }
-    }
-
-    /// Those of the same rollout with `--verify`.
-    pub(super) fn verifying(self) -> Self {
-        let request = ModeRequest { verifies: true, ..self.request };
-        Self { mode: RunMode::of_rollout(request), request, has_added_verify: true, ..self }
     }
 
     pub(super) const fn partial_if(self, is_partial: bool) -> Self {

@@ -10,6 +10,7 @@ use super::shared_room::add_shared_shortages;
 use super::survey::{Kept, Surveyed, survey};
 use crate::cli::session::Session;
 use crate::core::model::suggestion::{Hint, hint};
+use crate::core::preflight::default_checks::Needs;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::rollout::fleet::mode::{AfterRefusal, Order, RunMode};
@@ -126,7 +127,7 @@ pub(super) fn shared_shortages<'a>(members: impl Iterator<Item = &'a FleetMember
 }
 
 /// The specs of a Job's runs, in execution order, and a warning for each refused workload and shared shortage.
-pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<Hint>) {
+pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<(RunSpec, Needs)>, Vec<Hint>) {
     let mut workloads = survey(targets, clusters, PreflightDepth::Client, Kept::Summaries).await;
     let is_preview = true;
     add_shared_shortages(&mut workloads, RunMode::of_job(), is_preview).await;
@@ -141,7 +142,7 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
     let warnings = refusals.chain(shared_shortages(workloads.iter().map(|surveyed| &surveyed.member))).collect();
     let specs =
         workloads.into_iter().filter(Surveyed::is_pending).filter_map(|surveyed| match surveyed.target.operation {
-            Operation::Rollout(_, spec) => Some(*spec),
+            Operation::Rollout(_, spec) => Some((*spec, surveyed.needs)),
             Operation::Control(..) => None,
         });
     (specs.collect(), warnings)

@@ -11,6 +11,7 @@ use crate::clock::Clock as _;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
 use crate::core::preflight::capacity::shared::{Demand, Room};
+use crate::core::preflight::default_checks::Needs;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -31,7 +32,6 @@ use crate::workflows::credentials::CredentialGuard;
 use crate::workflows::pipeline::control::{ControlRequest, ControlTarget, SelectedRun, require_permissions};
 use crate::workflows::pipeline::dry_run::{HistoryResult, read_histories, read_only_preflight};
 use crate::workflows::pipeline::rollout::early_deploy_note;
-use crate::workflows::pipeline::verify_offer::VerifyOffer;
 use crate::workflows::pipeline::{Clusters, Operation, Target};
 
 /// A workload of the fleet, with what the survey found out about it.
@@ -50,8 +50,7 @@ pub(super) struct Surveyed<'a> {
     pub demand: Demand,
     /// What its preflight has seen of them.
     pub room: Room,
-    /// Set if its run lowers a value without an analysis.
-    pub verify_offer: Option<VerifyOffer>,
+    pub needs: Needs,
     /// Only with [`Kept::Reports`].
     pub report: Option<Box<PreflightReport>>,
 }
@@ -76,7 +75,7 @@ impl<'a> Surveyed<'a> {
             frees_room: false,
             demand: Demand::default(),
             room: Room::default(),
-            verify_offer: None,
+            needs: Needs::default(),
             report: None,
         }
     }
@@ -220,7 +219,7 @@ async fn survey_target(
     surveyed.demand = Demand::new(namespace, &report.plan.pod_resizes(), &report.quotas);
     surveyed.room.add_nodes(&report.nodes);
     surveyed.room.add_quotas(namespace, &report.quotas);
-    surveyed.verify_offer = report.lacks_analysis(spec).then(|| VerifyOffer::of(spec, &report));
+    surveyed.needs = report.needs(spec);
     surveyed.report = (kept == Kept::Reports).then(|| Box::new(report));
     result
 }

@@ -2,21 +2,19 @@
 
 use super::control::ControlRequest;
 use super::execute::{BackgroundTask, execute_with_view};
-use super::takeover::{Reply, confirm_takeover};
-use super::{Operation, Preflight, Prepared, Setting, Target};
+use super::takeover::confirm_takeover;
+use super::{Operation, Preflight, Setting, Target};
 use crate::cli::args::control::ControlArgs;
 use crate::cli::environment::is_env_set;
-use crate::cli::ui::confirm::{can_prompt, confirm_interruptibly};
+use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::{has_said, say, write_stderr};
 use crate::cli::ui::{progress, signals};
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::fleet::{FleetMember, WorkloadOutcome};
-use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::core::rollout::outcome::Outcome;
 use crate::error::CommandResult;
-use crate::render::control;
 use crate::render::term::mode::OutputFlag;
 
 impl Target<'_> {
@@ -27,13 +25,13 @@ impl Target<'_> {
         background: Option<BackgroundTask<'_>>,
         confirmed: Option<&FleetMember>,
     ) -> CommandResult<WorkloadOutcome> {
-        let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed, None)).await? else {
+        let Some(mut ended) = Box::pin(self.preflight_and_confirm(background, confirmed)).await? else {
             return Ok(WorkloadOutcome::new(Outcome::NothingToDo, "not confirmed"));
         };
 
         while ended.outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
-            let Some(next) = Box::pin(self.ask_for_approval(&ended.outcome)).await? else {
+            let Some(next) = Box::pin(self.ask_for_approval()).await? else {
                 write_stderr("the run stays paused, and its resized pods keep the new values\n");
                 break;
             };
@@ -42,28 +40,17 @@ impl Target<'_> {
         Ok(ended)
     }
 
-    /// Resumes the run, unless the user leaves it paused. A question about throttling always gets an answer.
-    async fn ask_for_approval(&self, paused: &Outcome) -> CommandResult<Option<WorkloadOutcome>> {
-        let throttling = paused.throttling_question();
-        let rejects_throttling = match throttling {
-            Some(finding) => {
-                let [resume, rollback] = ["resume", "rollback"].map(|verb| command(verb, self.workload()));
-                let paused = hint!["the run stays paused; resume with `", resume, "`, or undo with `", rollback, "`"];
-                !confirm_interruptibly(control::throttling_prompt(finding)).await.map_err(|error| error.hint(paused))?
-            }
-            None => false,
-        };
-
+    /// Resumes the run, unless the user leaves it paused.
+    async fn ask_for_approval(&self) -> CommandResult<Option<WorkloadOutcome>> {
         let prometheus = match &self.operation {
             Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
             Operation::Control(request, _) => request.prometheus,
         };
-        let args = ControlArgs { timeout: self.timeout(), yes: throttling.is_some(), ..ControlArgs::default() };
-        let request =
-            ControlRequest { prometheus, rejects_throttling, ..ControlRequest::new(ControlAction::Resume, &args) };
+        let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
+        let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
         let operation = Operation::Control(request, self.workload().clone().into());
         let resume = Target { setting: self.setting, ..Target::new(self.session, operation) };
-        Box::pin(resume.preflight_and_confirm(None, None, None)).await
+        Box::pin(resume.preflight_and_confirm(None, None)).await
     }
 
     /// Leaves out what the `confirmed` plan has warned of.
@@ -85,12 +72,10 @@ impl Target<'_> {
     }
 
     /// Executes the target if both stages allow it. Returns `None` if the user declined, and after a dry run.
-    /// `seen` is the preflight at whose prompt the user has chosen `--verify`.
     async fn preflight_and_confirm(
         &self,
         background: Option<BackgroundTask<'_>>,
         confirmed: Option<&FleetMember>,
-        seen: Option<&Prepared>,
     ) -> CommandResult<Option<WorkloadOutcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
@@ -130,27 +115,11 @@ impl Target<'_> {
             warn(&prepared.warnings);
         }
 
-        // The user decides again if the offered analysis is impossible, or if its preflight has found more.
-        let is_as_offered = prepared.metrics.is_some()
-            && seen.is_some_and(|seen| prepared.warnings.iter().all(|warning| seen.warnings.contains(warning)));
-        let is_confirmed = confirmed.is_some() || is_as_offered || prepared.changes_nothing;
-        if is_as_offered {
-            prepared.confirm_as_of(seen.and_then(Prepared::confirmed));
-        }
+        let is_confirmed = confirmed.is_some() || prepared.changes_nothing;
         prepared.request.is_confirmed_at_prompt = !consent.yes && confirmed.is_none();
-        if prepared.request.is_confirmed_at_prompt && self.setting == Setting::Alone && self.prompts_for_approval() {
-            prepared.request.on_throttling = OnThrottling::Ask;
-        }
-
         match confirm_takeover(session, &prepared.request.workload, prompt, consent, is_confirmed).await? {
-            Reply::Verify => {
-                let Some(verified) = self.verified() else { return Ok(None) };
-                Box::pin(verified.preflight_and_confirm(background, None, Some(&prepared))).await
-            }
-            Reply::Decided(ConsentDecision::No) => Ok(None),
-            Reply::Decided(consent) => {
-                Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?)))
-            }
+            ConsentDecision::No => Ok(None),
+            consent => Ok(Some(WorkloadOutcome::of(&execute_with_view(self, prepared, &consent, background).await?))),
         }
     }
 }

@@ -6,8 +6,6 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
-use crate::core::analysis::source::PrometheusSource;
-use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::resources::contains_values;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -22,12 +20,10 @@ use crate::core::rollout::control::{
     ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, lowered_by_run, restored_by_rollback,
 };
 use crate::core::rollout::intent::{Declined, RunIntent};
-use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 use crate::core::rollout::undo::to_run::ReturnToRun;
 use crate::core::rollout::undo::{Decrease, RollbackScope, SelectedRollback, TemplateFate, Undo};
 use crate::engine::RunRequest;
-use crate::engine::cpu_limit::CpuSources;
 use crate::engine::hazards::{Findings, Subject};
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
@@ -68,7 +64,6 @@ impl From<WorkloadRef> for ControlTarget {
 
 /// The parsed command line of any of the three commands.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent parts of a command line")]
 pub(crate) struct ControlRequest<'a> {
     pub action: ControlAction,
     pub args: &'a ControlArgs,
@@ -79,8 +74,6 @@ pub(crate) struct ControlRequest<'a> {
     pub skip_analysis: bool,
     pub to_run: Option<u32>,
     pub is_dry_run: bool,
-    /// `resume` answers the run's question about throttling by a rollback.
-    pub rejects_throttling: bool,
 }
 
 /// A run that the action applies to.
@@ -106,7 +99,6 @@ impl<'a> ControlRequest<'a> {
             skip_analysis: false,
             to_run: None,
             is_dry_run: false,
-            rejects_throttling: false,
         }
     }
 
@@ -222,13 +214,6 @@ impl<'a> ControlRequest<'a> {
     }
 
     /// The run's Prometheus, for the looks of its pauses.
-    fn prometheus_of(self, run: &Run, session: &Session, warn: Warn<'_>) -> Option<PrometheusSource> {
-        let recorded = &run.started.policy.analysis.prometheus;
-        let from_flags = self.prometheus.and_then(|flags| flags.for_resume(recorded).ok()?);
-        let source = from_flags.as_ref().map_or_else(|| recorded.clone(), |given| recorded.merged_for_resume(given));
-        CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: true, warn }.if_trusted(&source)
-    }
-
     fn refusal_with_hints(
         self,
         session: &Session,
@@ -280,8 +265,6 @@ impl<'a> ControlRequest<'a> {
         let has_policy = record.compacted.persistence.is_some() || !run.started.policy.persist.is_none();
         let changes_nothing =
             intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();
-        let intent = intent.rejecting(run.throttling().filter(|_| self.rejects_throttling).cloned());
-        let cpu_sources = CpuSources::new(self.prometheus_of(&run, session, warn), &record, CurrentUsage::default());
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         warnings.extend(findings.warnings());
         let hazards = findings.hazards;
@@ -293,8 +276,6 @@ impl<'a> ControlRequest<'a> {
             revision,
             hazards,
             is_confirmed_at_prompt: false,
-            on_throttling: OnThrottling::Warn,
-            cpu_sources,
         };
         let warnings = warnings.into_iter().map(Hint::from).collect();
         Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing })))

@@ -1,12 +1,12 @@
 //! Executes one run, with its reporter and signal handling.
 
-use crate::engine::cpu_limit::CpuReader;
 use std::sync::{Arc, Mutex};
 
 use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 
 use super::{Prepared, Setting, Target};
+use crate::cli::environment::{Stream, is_terminal};
 use crate::cli::session::Session;
 use crate::cli::ui::screen::Screen;
 use crate::cli::ui::signals;
@@ -102,9 +102,7 @@ pub(crate) async fn execute_request(
 ) -> CommandResult<RunResult> {
     let RunEnvironment { screen, deploy_gate, in_flight, metrics, shutdown } = environment;
     let evictions = eviction_tasks(session, &screen, &request.workload.reference.namespace);
-    let cpu = CpuReader::new(session.preflight(), request.cpu_sources.clone());
     let runner = Runner {
-        cpu: Some(&cpu),
         deploy_gate,
         in_flight,
         evictor: Some(&evictions),
@@ -138,7 +136,9 @@ pub(crate) async fn execute_request(
     // The screen is finished in any case, but an error of the run takes precedence.
     let finished = screen.finish();
     if let Some(log) = runner.trial_log.get() {
-        write_stderr_verbatim(&checks::trial_log(log));
+        // It can hold secrets, which must not reach the log of a pipeline unasked.
+        let is_shown = is_terminal(Stream::Stderr) || session.output.verbosity_level() > 0;
+        write_stderr_verbatim(&if is_shown { checks::trial_log(log) } else { checks::HIDDEN_TRIAL_LOG.to_owned() });
     }
     let result = outcome?;
     finished?;

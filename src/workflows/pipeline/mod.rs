@@ -10,7 +10,6 @@ pub(crate) mod execute;
 pub(crate) mod recheck;
 pub(crate) mod rollout;
 mod takeover;
-pub(crate) mod verify_offer;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -216,12 +215,6 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// The amounts that a new run records as confirmed.
-    fn confirmed(&self) -> Option<&Confirmed> {
-        let RunIntent::Start(started) = &self.request.intent else { return None };
-        started.confirmed.as_ref()
-    }
-
     /// The user has agreed to an earlier preflight, so a raise since then must not count as confirmed.
     fn confirm_as_of(&mut self, earlier: Option<&Confirmed>) {
         if let (RunIntent::Start(started), Some(earlier)) = (&mut self.request.intent, earlier)
@@ -260,14 +253,6 @@ impl<'a> Target<'a> {
 
     pub(crate) fn rollout(session: &'a Session, args: &'a RolloutArgs, spec: RunSpec) -> Self {
         Self::new(session, Operation::Rollout(args, Box::new(spec)))
-    }
-
-    /// The same rollout with `--verify`.
-    pub(crate) fn verified(&self) -> Option<Self> {
-        let Operation::Rollout(args, spec) = &self.operation else { return None };
-        let mut spec = spec.clone();
-        spec.policy.verify = true;
-        Some(Self::rollout(self.session, args, *spec))
     }
 
     pub(crate) fn spec(&self) -> Option<&RunSpec> {

@@ -1,19 +1,19 @@
 //! The preflight and the prompt of a rollout.
 
-use tokio::time::Instant;
+use std::time::Duration;
 
-use super::verify_offer::{self, VerifyOffer};
+use tokio::time::{Instant, timeout};
+
 use super::{Preflight, Prepared, Setting, Warn};
 use crate::cli::args::rollout::RolloutArgs;
 use crate::cli::environment;
 use crate::cli::session::Session;
-use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::{inform, say};
+use crate::core::analysis::caveat::OptionalCheck;
 use crate::core::model::suggestion::{Hint, command, hint};
 use crate::core::preflight::request::Request;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::startup::description;
-use crate::core::preflight::warnings::WarningKind;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::journal::RunStarted;
 use crate::core::record::persist::Persist;
@@ -21,9 +21,7 @@ use crate::core::record::run::pause::Pause;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::fleet::RequestsDelta;
 use crate::core::rollout::intent::RunIntent;
-use crate::core::rollout::machine::throttling::OnThrottling;
 use crate::engine::RunRequest;
-use crate::engine::cpu_limit::CpuSources;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
 use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER, KNOWN_ROLLBACK_VARIABLE};
@@ -34,6 +32,9 @@ use crate::render::term::diagnostic::Diagnostic;
 use crate::source::is_url;
 use crate::store::StoredRecord;
 use crate::workflows::credentials::CredentialGuard;
+
+/// How long the search for a Prometheus may delay a run that does not need it.
+const DISCOVERY_LIMIT: Duration = Duration::from_secs(2);
 
 impl<'a> CredentialGuard<'a> {
     /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
@@ -53,16 +54,14 @@ pub(crate) fn add_request(args: &RolloutArgs, session: &Session, specs: &mut [Ru
     let repetition =
         environment::Scope::current().invocation.get().and_then(|invocation| invocation.repetition.clone());
 
-    for spec in specs.iter_mut() {
+    for spec in specs {
         let guard = CredentialGuard::of_rollout(session, args, spec, &|_| {});
         let has_untrusted_prometheus = guard.if_trusted(&spec.policy.analysis.prometheus).is_none();
         let repetition = repetition.clone();
         spec.request = Request { force: args.force.force, is_by_selector, has_untrusted_prometheus, repetition };
+        spec.wants_default_checks &= !args.force.force;
+        session.expect_history_of(&spec.recommendation);
     }
-
-    let sets_limit =
-        |spec: &&RunSpec| spec.recommendation.containers().values().any(|values| !values.limits.is_empty());
-    session.expect_histories(specs.iter().filter(sets_limit).map(|spec| &spec.recommendation.workload));
 }
 
 /// Says so if the values of a file were deployed before this rollout could validate them.
@@ -109,25 +108,13 @@ pub(crate) async fn preflight(
     let metrics = guard.metrics(&report.analysis(spec), &spec.recommendation.workload)?;
     warn_of_ignored_settings(spec, &report, warn);
 
-    let mut prompt = prompt(session, spec, &report);
-    let mut warnings = report.prompt_warnings(spec);
+    let prompt = prompt(session, spec, &report);
+    let warnings = report.prompt_warnings(spec);
     let mut start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
-
-    if setting != Setting::OnBoard
-        && report.lacks_analysis(spec)
-        && let Some(prometheus) = Box::pin(verify_offer::unused_prometheus(session, spec)).await
-    {
-        // The next step after the run depends on it.
-        if !start.policy.analysis.prometheus.is_configured() {
-            start.policy.analysis.prometheus = prometheus;
-        }
-        if !args.yes && can_prompt() {
-            prompt = VerifyOffer::of(spec, &report).add_to(prompt, "");
-            warnings.remove(WarningKind::MissingCheck);
-        }
+    if setting != Setting::OnBoard {
+        Box::pin(note_prometheus(session, spec, &report, &mut start)).await;
     }
 
-    let cpu_sources = CpuSources::new(guard.if_trusted(&spec.policy.analysis.prometheus), &report.record, report.usage);
     let request = RunRequest {
         workload: report.workload,
         read_at,
@@ -140,11 +127,25 @@ pub(crate) async fn preflight(
         revision: spec.revision(),
         hazards: report.hazards,
         is_confirmed_at_prompt: false,
-        on_throttling: OnThrottling::Warn,
-        cpu_sources,
     };
     let warnings = warnings.into_texts();
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings, changes_nothing: false })))
+}
+
+/// A decrease without an analysis ends with a suggestion of the follow-up check, if its record has a Prometheus.
+async fn note_prometheus(session: &Session, spec: &RunSpec, report: &PreflightReport, start: &mut RunStarted) {
+    let analysis = &mut start.policy.analysis;
+    let is_known =
+        analysis.prometheus.is_configured() || start.not_checked.iter().any(|gap| gap.check == OptionalCheck::Metrics);
+    if is_known || analysis.is_enabled() || report.is_resumed(spec) || report.lowered_values(spec).is_empty() {
+        return;
+    }
+
+    let (preflight, mut notices) = (session.preflight(), Vec::new());
+    let search = preflight.with_prometheus(spec, "the follow-up check", &mut notices);
+    if let Ok(Ok(found)) = timeout(DISCOVERY_LIMIT, search).await {
+        analysis.prometheus = found.policy.analysis.prometheus;
+    }
 }
 
 fn say_notes(session: &Session, spec: &RunSpec, report: &PreflightReport) {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::cli::session::Session;
-use crate::cli::ui::confirm::{PromptAnswer, ask_interruptibly};
+use crate::cli::ui::confirm::confirm_interruptibly;
 use crate::clock::Clock as _;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
@@ -11,12 +11,6 @@ use crate::core::record::lease::{LeaseView, format_holder};
 use crate::error::CommandResult;
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
-
-pub(crate) enum Reply {
-    Decided(ConsentDecision),
-    /// The run is to be planned again with `--verify`.
-    Verify,
-}
 
 /// Prompts for confirmation, naming the workload's lease holder if there is one. If a plan `is_confirmed`, prompts only for
 /// a takeover.
@@ -26,18 +20,15 @@ pub(crate) async fn confirm_takeover(
     prompt: Prompt,
     consent: ConsentFlags,
     is_confirmed: bool,
-) -> CommandResult<Reply> {
+) -> CommandResult<ConsentDecision> {
     let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
     let prompt = prompt.warnings(lease.as_ref().and_then(|lease| describe_holder(lease, session.clock.now())));
     let is_free = lease.as_ref().is_none_or(|lease| lease.holder.is_none());
     let is_given = consent.yes || (is_confirmed && is_free);
-    let answer = if is_given { PromptAnswer::Yes } else { ask_interruptibly(prompt).await? };
-    if answer == PromptAnswer::Verify {
-        return Ok(Reply::Verify);
-    }
+    let is_agreed = is_given || confirm_interruptibly(prompt).await?;
 
     let holder = lease.as_ref().and_then(|lease| lease.holder.as_deref());
-    Ok(Reply::Decided(consent.resolve(answer == PromptAnswer::Yes, holder)))
+    Ok(consent.resolve(is_agreed, holder))
 }
 
 /// Describes the lease holder, if any.

@@ -166,22 +166,20 @@ fn the_recorded_changes_end_as_expected() {
 
 #[test]
 #[ignore = "takes a minute of every core, and needs the recordings in the repository"]
-fn the_recorded_changes_of_cpu_limits_are_flagged_without_an_analysis() {
+fn the_default_flags_stop_harmful_changes_and_hold_none() {
     let recordings = Recording::load_all();
     let harm_to_new_pods = serde_json::from_slice(&std::fs::read(benchmark_path("new-pods.json")).unwrap()).unwrap();
-    let mut cases = recordings.iter().flat_map(|recording| cases(recording, &harm_to_new_pods)).collect::<Vec<_>>();
-    cases.retain(|case| case.group() == "single" && case.replay.values.contains("limits.cpu"));
+    let cases = recordings.iter().flat_map(|recording| cases(recording, &harm_to_new_pods)).collect::<Vec<_>>();
     let results = on_all_cores(&cases, |case| paused_runtime().block_on(Box::pin(case.replay.run_with(""))));
 
-    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    println!("\nWith the default flags:");
+    print_counts(&cases, &results);
     for (case, result) in cases.iter().zip(&results) {
-        rows.entry(case.truth).or_default().push(result);
+        let is_stopped = result.ending == Ending::Stopped;
+        if is_stopped != (case.truth == Truth::Harmful) || result.cause == "refused" {
+            println!("{:?} {} {}: {:?} {}", case.truth, case.name, case.group(), result.ending, result.cause);
+        }
+        assert_ne!(result.ending, Ending::Held, "{}", case.name);
+        assert!(!is_stopped || case.truth != Truth::NoChange, "{}: {}", case.name, result.cause);
     }
-    println!("\nCPU limits in a run without an analysis:\nTRUTH       RUNS  STOPPED  FLAGGED");
-    for (truth, runs) in &rows {
-        let stopped = runs.iter().filter(|run| run.ending == Ending::Stopped).count();
-        let flagged = runs.iter().filter(|run| run.is_flagged).count();
-        println!("{:<11} {:>4} {stopped:>8} {flagged:>8}", format!("{truth:?}"), runs.len());
-    }
-    assert!(rows[&Truth::NoChange].iter().all(|run| !run.is_flagged));
 }

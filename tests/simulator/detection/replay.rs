@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kapr::core::model::pod::PodUid;
 use kapr::core::model::recommendation::stable_hash::stable_order;
-use kapr::sandbox::{Matrix, Sandbox};
+use kapr::sandbox::{DenyRule, Matrix, Sandbox};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 
@@ -43,8 +43,6 @@ pub struct Replayed {
     /// What stopped or held the run.
     pub cause: String,
     pub took: Duration,
-    /// The look at the end of the pause has flagged the CPU limit.
-    pub is_flagged: bool,
 }
 
 fn duration(milliseconds: i64) -> Duration {
@@ -52,8 +50,9 @@ fn duration(milliseconds: i64) -> Duration {
 }
 
 impl Replay<'_> {
+    /// With `--force`, so that the analysis judges every change.
     pub async fn run(&self) -> Replayed {
-        self.run_with("--analyze auto").await
+        self.run_with("--analyze auto --force").await
     }
 
     pub async fn run_with(&self, flags: &str) -> Replayed {
@@ -64,6 +63,9 @@ impl Replay<'_> {
         let pods = self.deploy(&sandbox).await;
         let series = Arc::new(self.series(&pods, zero_ms));
         sandbox.prometheus(|config| config.recorded = Some(series));
+        // Neither the usage of the simulated pods nor a trial pod is part of the recording.
+        sandbox
+            .deny(vec![DenyRule::new("list", "metrics.k8s.io", "pods", ""), DenyRule::new("create", "", "pods", "")]);
         sleep_until(zero + duration(self.start)).await;
 
         let (before, started) = (resources_of_pods(&sandbox), Instant::now());
@@ -90,7 +92,7 @@ impl Replay<'_> {
         };
         let result = output.stdout.lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
         let cause = if exit_code == 7 { "refused".to_owned() } else { cause(&result) };
-        Replayed { ending, cause, took: started.elapsed(), is_flagged: result.get("throttling").is_some() }
+        Replayed { ending, cause, took: started.elapsed() }
     }
 
     /// Returns the name and UID of each pod, the canary first.

@@ -2,6 +2,7 @@
 
 mod blame;
 mod crashes;
+mod default_checks;
 mod downtime;
 mod early;
 mod fleet;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use insta::assert_snapshot;
-use kapr::sandbox::{DenyRule, NodeConfig, PROMETHEUS_SERVICE, SandboxConfig, SeededRng, Version};
+use kapr::sandbox::{DenyRule, NodeConfig, SandboxConfig, SeededRng, Version};
 use rstest::rstest;
 use serde_json::Value;
 
@@ -214,17 +214,6 @@ async fn increases_that_fit_only_one_by_one_are_named_and_not_denied() {
     journey.kapr("rollback deploy/a --yes", 0).await;
     journey.kapr("rollout deploy/c --set requests.cpu=550m --yes", 0).await;
     assert_snapshot!(journey.transcript());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_prompt_for_several_workloads_offers_verify() {
-    let mut journey = Journey::start(&[deployment("a", 2), deployment("b", 2), PROMETHEUS_SERVICE.to_owned()]).await;
-    let line = "rollout deploy/a deploy/b --set requests.cpu=50m --steps=100% --lookback=2m";
-
-    let (code, output) = journey.spawn(line, "v\n").finish().await;
-    assert_eq!(code, 0, "{}", output.screen);
-    assert_eq!(journey.pods("b", CPU), ["50m"; 2]);
-    assert_snapshot!(output.screen);
 }
 
 #[rstest]

@@ -96,18 +96,9 @@ pub struct ContainerSeries<'a> {
 
 impl<'a> SeriesIndex<'a> {
     pub fn new(result: &'a QueryResult, evaluator: &dyn Evaluator) -> Self {
-        Self::by_pod(result, |labels| evaluator.pod_name(labels))
-    }
-
-    /// For the metrics of the kubelet.
-    pub(crate) fn of_containers(result: &'a QueryResult) -> Self {
-        Self::by_pod(result, |labels| &labels.pod)
-    }
-
-    fn by_pod(result: &'a QueryResult, pod_name: impl Fn(&'a Labels) -> &'a str) -> Self {
         let mut by_container = BTreeMap::<_, Vec<_>>::new();
         for series in &result.series {
-            let pod = pod_name(&series.labels);
+            let pod = evaluator.pod_name(&series.labels);
             by_container.entry((pod, &*series.labels.container)).or_default().push(series);
         }
         Self { by_container }

@@ -7,7 +7,7 @@
 //! - Under `auto`, two windows with harm also deny without a control group, if the last measurement of a lowered
 //!   resource shows harm. Starvation does not count, because it may be lower load.
 //! - An error is retried after 5, 10 and 20 s; four in a row end the analysis like `--analysis-timeout`.
-//! - Nothing watches the pods after kapr exits, so only missing data stops a run. An explicit `--on-inconclusive`
+//! - Nothing watches the pods after kapr exits, so only missing data holds a run, and never a default one. An explicit `--on-inconclusive`
 //!   applies after the timeout.
 
 pub(crate) mod evaluator_state;
@@ -190,6 +190,10 @@ impl AnalysisState {
             let skipped = names.iter().filter(|name| result(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
             return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
+        if policy.chosen.tolerates_idle_pods() && policy.explicit_on_inconclusive().is_none() && self.lacks_only_load()
+        {
+            return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped: Vec::new() });
+        }
         // An explicit action applies only after the timeout.
         if policy.explicit_on_inconclusive().is_none()
             && let Some(name) = self.pending_with(&pending, |progress| progress.has_confirmed_harm(policy))
@@ -321,8 +325,8 @@ impl AnalysisState {
         pending.iter().map(|(_, name)| *name).find(|name| self.evaluators.get(*name).is_some_and(&test))
     }
 
-    /// Ends without a verdict. Nothing watches the pods afterwards, so by default only missing data holds the run, and
-    /// measured harm is rolled back.
+    /// Ends without a verdict. Nothing watches the pods afterwards, so measured harm is rolled back. Missing data
+    /// holds only a run whose analysis the user has asked for.
     fn give_up(
         &self,
         policy: &AnalysisPolicy,
@@ -331,7 +335,11 @@ impl AnalysisState {
         why: String,
     ) -> AnalysisAction {
         let harmed = self.pending_with(pending, EvaluatorState::has_harm);
-        let default = if harmed.is_some() { OnInconclusive::Rollback } else { OnInconclusive::Hold };
+        let default = if harmed.is_some() || policy.chosen.is_by_default {
+            OnInconclusive::Rollback
+        } else {
+            OnInconclusive::Hold
+        };
         let action = policy.explicit_on_inconclusive().unwrap_or(default);
         AnalysisAction::Conclude(AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action })
     }

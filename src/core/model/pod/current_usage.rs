@@ -105,11 +105,8 @@ impl CurrentUsage {
         self.0.is_empty()
     }
 
-    /// The container, the pod and the millicores of each sample.
-    pub(crate) fn of_cpu(&self) -> impl Iterator<Item = (&str, &str, u64)> {
-        self.0.iter().flat_map(|(container, pods)| {
-            pods.iter().filter_map(|(pod, amounts)| Some((container.as_str(), &**pod, amounts.cpu?.get())))
-        })
+    pub(crate) fn of_pod(&self, slot: &Slot, pod: &str) -> Option<u64> {
+        self.0.get(&slot.container)?.get(pod)?.get(slot.key)
     }
 
     fn samples(&self, slot: &Slot) -> impl Iterator<Item = u64> {

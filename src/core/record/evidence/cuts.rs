@@ -29,7 +29,7 @@ pub(crate) struct UnmeasuredCuts {
 
 impl CutEvidence {
     pub(crate) fn of(checks: Checks, scope: &CheckScope, is_single: bool) -> Self {
-        // `--analyze` is refused without data, so only `--verify` records such a gap.
+        // `--analyze` is refused without data, so only `--verify` and the default record such a gap.
         let mut gaps = scope.not_checked.iter().filter(|gap| gap.check == OptionalCheck::Metrics);
         let is_without_series =
             |gap: &Gap| matches!(gap.reason, GapReason::NoSeriesAtAll | GapReason::NoSeriesWithLabels);

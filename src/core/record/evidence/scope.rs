@@ -1,12 +1,12 @@
 //! What a run's checks covered: the evaluators that judged its pods, and what could not be checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
 use crate::core::analysis::auto::finds_more_than_crashes;
 use crate::core::analysis::caveat::{CPU_CONTENTION, Gap, GapReason, MEMORY_CONTENTION, OptionalCheck, Remark};
-use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, memory_headroom};
+use crate::core::analysis::evaluators::{IDLE_PODS, cpu_pressure, cpu_starvation, memory_headroom};
 use crate::core::analysis::measurement::decimal::Decimal;
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
@@ -46,6 +46,12 @@ impl CheckScope {
         let never_applied = skipped.into_keys().filter(|name| !last_passes.contains_key(name));
         let mut not_checked = started.not_checked.clone();
         not_checked.extend(never_applied.map(|name| Gap::of_metrics(name, GapReason::AppliedToNoPod)));
+        let of_passed_steps = steps.iter().filter(|step| step.passed.is_some()).flat_map(|step| &step.measurements);
+        let idle = of_passed_steps.filter(|one| one.lacks_load() && !last_passes.contains_key(&one.evaluator));
+        let idle = idle.filter(|_| started.policy.analysis.chosen.tolerates_idle_pods()).map(|one| &one.evaluator);
+        let reason = GapReason::Other(IDLE_PODS.to_owned());
+        not_checked.extend(idle.collect::<BTreeSet<_>>().into_iter().map(|name| Gap::of_metrics(name, reason.clone())));
+
         let lists_contention = not_checked.iter().any(|gap| gap.subject.parts().any(|part| part == CPU_CONTENTION));
         if !lists_contention && let Some(reason) = untested_cpu_contention(steps) {
             not_checked.push(Gap::of_metrics(CPU_CONTENTION, reason));

@@ -40,6 +40,7 @@
 //! | `throttling` of a step | 0.12.0 | its pause has found nothing |
 //! | `pausesOnce` | 0.12.0 | the default pause follows every step that lowers a value |
 //! | `judgement` | 0.13.0 | known harm that appears during the run only gets a warning |
+//! | `guardsCpuLimit` | 0.13.0 | the run does not ask the metrics API about its CPU limit |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.
@@ -77,6 +78,8 @@ struct Settings {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pauses_once: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    guards_cpu_limit: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requests_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verify_startup: Option<StartupMode>,
@@ -106,7 +109,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let verify_startup = policy.verify_startup.take();
     let explicit = std::mem::take(&mut policy.analysis.explicit);
     let chosen = std::mem::take(&mut policy.analysis.chosen);
-    let pauses_once = policy.pauses_once;
+    let (pauses_once, guards_cpu_limit) = (policy.pauses_once, policy.guards_cpu_limit);
     let has_default_pause = policy.pause == Pause::Default;
     Settings {
         policy,
@@ -117,6 +120,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         verify,
         has_default_pause,
         pauses_once,
+        guards_cpu_limit,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -137,6 +141,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         verify,
         has_default_pause,
         pauses_once,
+        guards_cpu_limit,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -146,7 +151,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
     policy.requests_only = requests_only;
-    policy.pauses_once = pauses_once;
+    (policy.pauses_once, policy.guards_cpu_limit) = (pauses_once, guards_cpu_limit);
     if has_default_pause {
         policy.pause = Pause::Default;
     }

@@ -37,12 +37,6 @@ pub enum Approval {
 }
 
 impl Record {
-    /// The end of the last run that is over, other than the one that is being resumed.
-    pub(crate) fn end_of_previous_run(&self) -> Option<Timestamp> {
-        let ended = self.run.as_ref().filter(|run| run.is_ended()).map(|run| run.last_entry_at);
-        ended.or_else(|| Some(self.compacted.runs.last()?.ended))
-    }
-
     /// What the last run has found about a limit that the pods still have, and that is among `values`.
     pub(crate) fn throttling_warning(&self, values: &ContainerResources) -> Option<String> {
         let run = self.run.as_ref().filter(|run| run.is_validated())?;
@@ -76,12 +70,8 @@ impl Run {
     }
 
     /// The latest finding of a pause.
-    pub(crate) fn throttling(&self) -> Option<&Throttling> {
+    fn throttling(&self) -> Option<&Throttling> {
         self.steps.iter().rev().find_map(|record| record.throttling.as_deref())
-    }
-
-    pub(crate) fn throttling_after(&self, step: usize) -> Option<&Throttling> {
-        self.steps.iter().find(|record| record.step == step)?.throttling.as_deref()
     }
 }
 

@@ -90,7 +90,10 @@ pub struct Policy {
     /// Only the first step has the default pause. The preflight sets it.
     #[serde(skip)]
     pub pauses_once: bool,
-    /// The analysis after each pause. Off by default.
+    /// Pods that the metrics API shows at their new CPU limit fail a step. The preflight sets it.
+    #[serde(skip)]
+    pub guards_cpu_limit: bool,
+    /// The analysis after each pause.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
 }
@@ -122,6 +125,7 @@ impl Default for Policy {
             verify_startup: None,
             allow_unhealthy: false,
             pauses_once: false,
+            guards_cpu_limit: false,
             analysis: AnalysisPolicy::default(),
         }
     }
@@ -225,6 +229,7 @@ impl PolicyPatch {
             steps: self.steps.clone().unwrap_or(policy.steps),
             pause: self.pause.unwrap_or(policy.pause),
             pauses_once: policy.pauses_once,
+            guards_cpu_limit: policy.guards_cpu_limit,
             min_ready: self.min_ready.unwrap_or(policy.min_ready),
             max_in_flight: self.max_in_flight.unwrap_or(policy.max_in_flight),
             max_unavailable: self.max_unavailable.unwrap_or(policy.max_unavailable),

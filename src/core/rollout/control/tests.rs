@@ -83,7 +83,6 @@ fn only_the_confirmed_run_and_step_are_acted_on(
     let at_target = Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 2, generations: Generations::default() };
     let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
     let intent = ControlIntent {
-        rejection: None,
         withdraws_nothing: false,
         new_run: None,
         unremovable: ContainerResources::new(),
@@ -127,7 +126,6 @@ fn resume_approves_only_the_confirmed_step(
 ) {
     let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1, throttling: None })]);
     let intent = ControlIntent {
-        rejection: None,
         withdraws_nothing: false,
         new_run: None,
         unremovable: ContainerResources::new(),

@@ -7,31 +7,16 @@ use super::FinalCheck;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::contains_values;
-use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::record::evidence::CheckResult;
 use crate::core::record::evidence::oom::describe_kills;
 use crate::core::record::evidence::problem::{MAX_LISTED_PODS, NamedPod, Problem};
 use crate::core::record::journal::OomKill;
-use crate::core::record::run::outcome::Conclusion;
 use crate::core::record::run::pod_state::PodState;
-use crate::core::rollout::final_check::RunOutcome;
 use crate::core::rollout::outcome::{Goal, Outcome};
 use crate::core::rollout::run_result::{PodResult, RunResult};
 use crate::core::rollout::undo::Undo;
 
 impl RunResult {
-    /// It is not the first of `next`, on which scripts rely to keep the values.
-    pub(crate) fn undo_of_throttling(&self) -> Option<Suggestion> {
-        let finding = self.throttling.as_ref().filter(|_| self.conclusion.is_validated())?;
-        if !finding.is_added || self.conclusion != Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) {
-            return Some(command("rollback", &self.workload));
-        }
-
-        let evict = Suggestion::kapr("evict").in_namespace(&self.workload.namespace);
-        let resized = self.pods.iter().filter(|pod| pod.state == PodState::Ready);
-        Some(resized.fold(evict, |evict, pod| evict.operand(format!("pod/{}", pod.name))))
-    }
-
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
     pub(crate) fn apply_final_check(&mut self, check: FinalCheck, allow_unhealthy: bool) {
         let is_reached = matches!(self.outcome, Outcome::Done(_) | Outcome::Partial(_));

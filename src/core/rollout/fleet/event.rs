@@ -6,7 +6,6 @@ use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 use super::{FleetMember, MaxFailed, RequestsDelta};
-use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Hint, Purpose, Suggestion, hint};
 use crate::core::record::evidence::Checks;
@@ -71,20 +70,13 @@ pub(crate) struct WorkloadOutcome {
     pub checks: Option<Box<(Checks, CheckScope)>>,
     /// The run was rolled back for harm that nothing ties to its values.
     pub is_cause_unknown: bool,
-    pub throttling: Option<Throttling>,
 }
 
 impl Serialize for WorkloadOutcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let check_scope = self.checks.as_deref().map(|(_, scope)| scope).filter(|scope| !scope.is_empty());
-        Fields {
-            exit_code: self.outcome.exit(),
-            outcome: self.outcome.label(),
-            reason: &self.reason,
-            check_scope,
-            throttling: self.throttling.as_ref(),
-        }
-        .serialize(serializer)
+        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason, check_scope }
+            .serialize(serializer)
     }
 }
 
@@ -98,8 +90,6 @@ struct Fields<'a> {
     reason: &'a Hint,
     #[serde(skip_serializing_if = "Option::is_none")]
     check_scope: Option<&'a CheckScope>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    throttling: Option<&'a Throttling>,
 }
 
 impl WorkloadOutcome {
@@ -115,7 +105,6 @@ impl WorkloadOutcome {
             run: None,
             checks: None,
             is_cause_unknown: false,
-            throttling: None,
         }
     }
 
@@ -161,7 +150,7 @@ impl WorkloadOutcome {
         let findings = findings.chain(result.check_time.clone());
         let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
         let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
-        let reason = parts.chain(result.throttling.iter().map(ToString::to_string)).collect::<Vec<_>>().join("; ");
+        let reason = parts.collect::<Vec<_>>().join("; ");
         let checks = Some(Box::new((result.checks, result.check_scope.clone())));
         Self {
             outcome: result.outcome.clone(),
@@ -177,7 +166,6 @@ impl WorkloadOutcome {
             owner: result.owner.clone(),
             run: Some(result.run),
             checks,
-            throttling: result.throttling.clone(),
             is_cause_unknown: matches!(
                 result.conclusion.cause(),
                 Some(Cause::Inconclusive { cause_unknown: true, .. })

@@ -12,6 +12,7 @@
 mod adopt;
 mod analysis;
 mod analyzed_steps;
+pub mod cpu_guard;
 mod current_wait;
 mod early_check;
 mod figures;
@@ -30,7 +31,6 @@ mod rollback;
 mod stages;
 mod standing;
 mod startup;
-pub mod throttling;
 
 pub(crate) use self::guard::FACTS_LIFETIME;
 pub(crate) use self::reconciler::ReconcileOutput;

@@ -1,6 +1,5 @@
 //! What a reconcile wants done, and the order in which that becomes effects.
 
-use crate::core::analysis::cpu_limit::CpuQuery;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::base::level::Level;
 use crate::core::base::time::Deadlines;
@@ -12,6 +11,7 @@ use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
 use crate::core::rollout::effect::{Effect, HazardQuery, Resize};
 use crate::core::rollout::event::Event;
+use crate::core::rollout::machine::cpu_guard::CpuQuery;
 use jiff::Timestamp;
 
 /// The output accumulated during a reconcile.

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 
 use super::adopt::AdoptionProgress;
 use super::analysis::AnalysisProgress;
+use super::cpu_guard::CpuGuard;
 use super::current_wait::current_wait;
 use super::early_check::Suspicion;
 use super::guard::Guard;
@@ -23,7 +24,6 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::pods::throttle::PatchThrottle;
 use super::result::result;
 use super::startup::StartupState;
-use super::throttling::ThrottlingLook;
 use crate::core::analysis::verdict::clear_harm::ClearHarm;
 use crate::core::base::time::{ConnectedInstant, Deadlines, elapsed};
 use crate::core::model::pod::PodUid;
@@ -75,7 +75,7 @@ pub struct Rollout {
     pub(super) has_examined_baselines: bool,
     /// `None` if nothing answers its queries, as in an inspection.
     pub(super) guard: Option<Guard>,
-    pub(super) look: Option<ThrottlingLook>,
+    pub(super) cpu_guard: Option<CpuGuard>,
     /// Since when a requested rollback has had nothing left to restore.
     pub(super) restored_at: Option<ConnectedInstant>,
     /// The pods that were not ready when a requested rollback began.
@@ -124,8 +124,8 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
         if let Some(guard) = &mut rollout.guard {
             guard.receive(observation);
         }
-        if let Some(look) = &mut rollout.look {
-            look.receive(observation);
+        if let Some(guard) = &mut rollout.cpu_guard {
+            guard.receive(observation);
         }
         rollout.receive_early_check(observation);
         let responded = rollout.handle_responses(observation, &mut out);
@@ -181,7 +181,7 @@ impl Rollout {
             removed_policy: None,
             has_examined_baselines: false,
             guard: None,
-            look: None,
+            cpu_guard: None,
             restored_at: None,
             unready_before_rollback: None,
         }

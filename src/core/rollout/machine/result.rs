@@ -87,7 +87,6 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
         unready_before_rollback: rollout.unwatched_pods(observation),
-        throttling: rollout.run.throttling().filter(|_| conclusion.cause().is_none()).cloned(),
         is_overtaken: observation.workload.view().is_some_and(|view| is_raised_since_confirmation(&rollout.run, view)),
         next: Vec::new(),
         new_pod_values,

@@ -1,12 +1,11 @@
 //! Stage transitions of a running rollout: between steps, and to the end. `rollback.rs` has those of a rollback.
 
-use crate::core::analysis::cpu_limit::Throttling;
-use crate::core::rollout::machine::throttling::OnThrottling;
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use super::analysis;
+use super::cpu_guard::CpuVerdict;
 use super::guard::Checkpoint;
 use super::persist;
 use super::pods::counts::PodCounts;
@@ -213,14 +212,25 @@ impl Rollout {
         let has_elapsed = self.run.is_approved(step) || out.deadlines.has_elapsed(pause_start, self.pause_after(step));
         let skips_pause = has_passed || !(self.has_added_pods(step) || self.owes_analysis(step));
         let is_over = skips_pause || has_elapsed;
-        let awaits_look = !skips_pause && self.awaits_look(step, pause_start, observation, out);
-        if !is_over || awaits_look || self.counts.ready < self.counts.selected {
+        if !is_over || self.counts.ready < self.counts.selected {
             return Progress::Waiting;
         }
+
+        if !skips_pause && self.run.awaited_approval().is_none() {
+            match self.guard_cpu_limit(pause_start, observation, out) {
+                CpuVerdict::Awaited => return Progress::Waiting,
+                CpuVerdict::AtLimit(cause) => {
+                    self.roll_back(cause, observation, out);
+                    return Progress::Changed;
+                }
+                CpuVerdict::Clear => {}
+            }
+        }
+
         if self.run.awaited_approval().is_some() {
             self.stop(StopReason::AwaitingApproval { step, throttling: None }, observation);
         } else if skips_pause {
-            self.pass_step(step, None, out);
+            self.pass_step(step, out);
         } else if self.skips_analysis() || !self.is_analyzed(step) {
             self.pass_if_approved(step, observation, out);
         } else {
@@ -234,24 +244,18 @@ impl Rollout {
     /// With `--pause manual`, stops before more pods are resized. An approved step returns to its pause, so its pods
     /// and metrics are checked again however long the approval took.
     fn pass_if_approved(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let throttling = self.take_throttling();
-        let response = throttling.as_ref().and(self.response_to_throttling());
-        if let Some(finding) = throttling.as_ref().filter(|_| response == Some(OnThrottling::Warn)) {
-            out.warn(finding.to_string());
-        }
-
         let is_manual = self.run.started.policy.pause == Pause::Manual;
         let needs_approval = is_manual && self.later_step_adds_pods(step) && !self.run.is_approved(step);
-        if needs_approval || response == Some(OnThrottling::Ask) {
-            self.stop(StopReason::AwaitingApproval { step, throttling }, observation);
+        if needs_approval {
+            self.stop(StopReason::AwaitingApproval { step, throttling: None }, observation);
         } else {
-            self.pass_step(step, throttling, out);
+            self.pass_step(step, out);
         }
     }
 
-    fn pass_step(&mut self, step: usize, throttling: Option<Box<Throttling>>, out: &mut PendingOutput) {
+    fn pass_step(&mut self, step: usize, out: &mut PendingOutput) {
         self.clear_harm = ClearHarm::default();
-        self.record(out, Entry::Passed { step, throttling });
+        self.record(out, Entry::Passed { step, throttling: None });
         let share = selection::share(&self.run, step);
         if !self.has_only_unwell_pods() {
             out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });

@@ -25,7 +25,6 @@ impl RunResult {
         if is_settled && !self.next.iter().any(Suggestion::measures) {
             self.next.extend(follow_up_of(run, &self.workload));
         }
-        self.next.extend(self.undo_of_throttling().filter(|undo| !self.next.contains(undo)));
     }
 }
 

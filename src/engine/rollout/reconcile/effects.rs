@@ -1,8 +1,9 @@
 //! Execution of effects: record writes, patches and queries. A request to stop and lease renewal are still handled
 //! while a record write is pending. No effect runs unless its entry was written.
 
-use crate::core::analysis::cpu_limit::CpuQuery;
-use crate::core::analysis::cpu_limit::CpuReadings;
+use crate::core::model::pod::current_usage::CurrentUsage;
+use crate::core::rollout::machine::cpu_guard::CpuQuery;
+use crate::engine::cpu_limit;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -265,10 +266,10 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
     }
 
     fn read_cpu(&mut self, query: CpuQuery) {
-        let source = self.runner.cpu.zip(self.cache.known_workload());
+        let (cluster, workload) = (self.runner.cluster, self.cache.known_workload());
         let read = async move {
-            let Some((reader, workload)) = source else { return CpuReadings::default() };
-            reader.read(&workload, &query).await
+            let Some(workload) = workload else { return CurrentUsage::default() };
+            cpu_limit::samples(cluster, &workload, &query).await
         };
         self.requests.push(read.map(Input::Cpu).boxed());
     }

@@ -8,7 +8,7 @@ mod hazards;
 mod inputs;
 mod takeover;
 
-use crate::core::analysis::cpu_limit::CpuReadings;
+use crate::core::model::pod::current_usage::CurrentUsage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ enum Input {
     Budget(Instant, Option<DisruptionBudget>),
     /// The results of one batch of Prometheus queries.
     Measured(Vec<CompletedQuery>),
-    Cpu(CpuReadings),
+    Cpu(CurrentUsage),
     /// The result of a persistence request.
     Persisted(PersistOutcome),
     Adopted(AdoptionResponse),
@@ -120,7 +120,7 @@ struct ReconcileLoop<'a, S> {
     adoption_outcome: Option<AdoptionResponse>,
     startup_response: Option<trial::Response>,
     readings: Option<Readings>,
-    cpu: Option<CpuReadings>,
+    cpu: Option<CurrentUsage>,
 
     pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.

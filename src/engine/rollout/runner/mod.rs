@@ -127,7 +127,6 @@ impl<S: Store + Sync> Runner<'_, S> {
         let rollout = Rollout::new(request.workload.reference.clone(), run, self.server_minor)
             .with_history(&journal.record)
             .guarded(&request.hazards, is_preflight_fresh)
-            .looking_at_throttling(self.cpu.map(|_| request.on_throttling))
             .showing_figures(self.in_flight.is_none());
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
