@@ -28,6 +28,7 @@ use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::default_checks::Needs;
+use crate::core::record::journal::Nature;
 use crate::core::record::persist::Persist;
 use crate::core::record::run::pause::Pause;
 use crate::core::record::startup::StartupMode;
@@ -120,7 +121,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let (mut specs, needs): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
     session.warn(&warnings);
     if specs.is_empty() {
-        return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
+        let reason =
+            if warnings.is_empty() { "no workload needs a change" } else { "every workload with a change is refused" };
+        return Err(CommandError::refused(format!("{reason}, so no Job is needed")));
     }
     let discovery = discover_prometheus(session, &mut specs, &needs);
     inform(&progress::during(session.mode(), "discovering Prometheus", None, discovery).await?);
@@ -135,11 +138,12 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
              a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`"
         ));
     }
+    let force = args.force.force || is_revert(&needs);
     let known_rollback = last_rollback(session, &specs).await;
     let name = args.name.clone().unwrap_or_else(|| {
         // The hash covers every immutable field, so other flags yield a new Job and `kubectl apply` does not fail.
         let text = format!("{recommendations:?} {} {max_failed} {:?} {known_rollback}", args.image, args.reason);
-        format!("kapr-{}", hex_digest(if args.force.force { text + " --force" } else { text }, 8))
+        format!("kapr-{}", hex_digest(if force { text + " --force" } else { text }, 8))
     });
     let job = FleetJob {
         name: &name,
@@ -148,22 +152,32 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         parallel: args.parallel.resolve(specs.len()).min(specs.len()),
         max_failed,
         reason: args.reason.as_deref(),
-        force: args.force.force,
+        force,
         known_rollback,
         recommendations,
     };
+    print_manifest(&job, &specs, &needs)?;
+    Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done })
+}
+
+fn print_manifest(job: &FleetJob<'_>, specs: &[RunSpec], needs: &[Needs]) -> CommandResult<()> {
+    let FleetJob { name, image, .. } = job;
     let (count, namespace) = (plural(specs.len(), "recommendation"), job.namespace);
     let header = format!(
         "# Rolls out {count}. To watch: kubectl get job {name} -n {namespace}\n# To remove it: kubectl delete -f with this \
-         file. Its image: {}\n",
-        args.image
+         file. Its image: {image}\n"
     );
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
-    print(&format!("{header}{}---\n{}", rbac_yaml(&specs, &needs, &account), job.yaml()))?;
-    if !args.image.contains('/') {
-        note(format!("the nodes need the image {}; --image names one in your registry", args.image));
+    print(&format!("{header}{}---\n{}", rbac_yaml(specs, needs, &account), job.yaml()))?;
+    if !image.contains('/') {
+        note(format!("the nodes need the image {image}; --image names one in your registry"));
     }
-    Ok(if coverage.is_partial { Exit::PartiallyDone } else { Exit::Done })
+    Ok(())
+}
+
+/// An undo gets no refusal and no default check, and `--force` is the only way to tell that to a Job.
+fn is_revert(needs: &[Needs]) -> bool {
+    needs.iter().any(|one| one.nature == Nature::Revert) && needs.iter().all(|one| one.nature != Nature::Decrease)
 }
 
 /// When a rollback of any of the workloads last ended. Unlike the present time, that gives the same manifest twice.

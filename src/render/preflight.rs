@@ -146,7 +146,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
         E::Hazard { workload, refusal } => refusal.hints(workload),
         E::HistoryRisk { exceeds_memory_limit: true, .. } => {
-            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary").into()]
+            vec![format!("choose a higher limit, or {OMIT_HISTORY} and add --force to test it on a canary").into()]
         }
         E::HistoryRisk { .. } => {
             vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary").into()]

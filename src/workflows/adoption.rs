@@ -80,7 +80,7 @@ impl AdoptionPreflight {
 }
 
 /// That of the `KAPR_PROMETHEUS_*` variables, or else the `recorded` one if the user trusts it, or else a discovered one.
-fn prometheus_of(session: &Session, recorded: Option<&PrometheusSource>) -> PrometheusSource {
+pub(crate) fn prometheus_of(session: &Session, recorded: Option<&PrometheusSource>) -> PrometheusSource {
     // The variables name the user's own Prometheus, which knows nothing of a demo.
     let named = PrometheusFlags::default().resolve().ok().filter(|_| !session.is_embedded).unwrap_or_default();
     let guard = CredentialGuard { session, trusted_source: None, yes: true, warn: &|_| {} };

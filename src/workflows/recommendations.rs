@@ -340,19 +340,12 @@ impl RecommendationArgs {
     /// The flags override the source's `policy`.
     pub(crate) fn spec(&self, recommendation: Recommendation, policy: &PolicyPatch, origin: String) -> RunSpec {
         let flags = self.policy.patch();
+        let request = Request { has_file_policy: *policy != PolicyPatch::default(), ..Request::default() };
         let sets_steps = [&flags, policy].iter().any(|patch| patch.steps.is_some() || patch.pause.is_some());
         let wants_default_checks = flags.verify.or(policy.verify).is_none();
         let policy = flags.apply_to(policy.apply_to(Policy::default()));
         let has_explicit_pace = sets_steps || policy.analysis.is_enabled();
-        RunSpec {
-            recommendation,
-            policy,
-            has_explicit_pace,
-            wants_default_checks,
-            origin,
-            branch: None,
-            request: Request::default(),
-        }
+        RunSpec { recommendation, policy, has_explicit_pace, wants_default_checks, origin, branch: None, request }
     }
 
     /// Adds the Prometheus of the environment variables, and validates the analysis.

@@ -220,6 +220,11 @@ impl SelectionArgs {
         self.selector.is_some() || self.all || self.all_namespaces || (self.is_own_vpas() && self.workload.is_empty())
     }
 
+    /// Whether no name, file or branch chooses the workloads.
+    pub(crate) fn is_by_selector(&self) -> bool {
+        self.is_listed() && self.names().is_empty() && self.filename.is_empty() && !self.is_git()
+    }
+
     /// Whether a file, a branch or a list chooses the workloads, and no argument names them.
     pub(crate) fn is_implicit(&self) -> bool {
         self.names().is_empty() && (self.is_listed() || !self.filename.is_empty() || self.is_git())

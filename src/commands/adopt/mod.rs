@@ -147,6 +147,7 @@ impl AdoptArgs {
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
             force: self.force.force,
+            is_by_selector: self.selection.is_by_selector(),
         }
     }
 }
@@ -361,6 +362,7 @@ async fn adopt(
     let keeps_values = adoptable.keeps_values;
     let overrides = overrides(&adoptable.hazards, session.clock.now());
     let request = RunRequest {
+        history_source: None,
         revision: adoptable.validated.revision.clone(),
         workload: adoptable.workload,
         read_at: None,

@@ -24,17 +24,22 @@ pub(crate) fn of(root: &clap::Command, matches: &ArgMatches, selection: &Selecti
         _ => return None,
     };
 
-    let lacks_values = !selection.filename.is_empty() && selection.reusable_flags().is_none();
-    let is_repeated = |argument: &&Arg| {
-        let id = argument.get_id().as_str();
-        let is_replaced = NOT_REPEATED.contains(&id) || (lacks_values && FILE_FLAGS.contains(&id));
-        !argument.is_global_set() && !is_replaced
+    let command = root.find_subcommand(verb)?;
+    let typed = |is_selected: &dyn Fn(&str) -> bool| {
+        let own = command.get_arguments().filter(|argument| !argument.is_global_set());
+        let words =
+            own.filter(|argument| is_selected(argument.get_id().as_str())).flat_map(|argument| words(argument, given));
+        words.map(|word| format!(" {}", shell_quote(&word))).collect::<Vec<_>>().concat()
     };
-    let arguments = root.find_subcommand(verb)?.get_arguments().filter(is_repeated);
-    let flags = arguments.flat_map(|argument| words(argument, given)).map(|word| format!(" {}", shell_quote(&word)));
 
-    let has_verify = given.try_get_one::<bool>("verify").is_ok_and(|verify| verify == Some(&true));
-    Some(Repetition { verb, flags: flags.collect::<Vec<_>>().concat(), lacks_values, has_verify })
+    let is_spent = !selection.filename.is_empty() && selection.reusable_flags().is_none();
+    let is_of_spent_source = |id: &str| is_spent && FILE_FLAGS.contains(&id);
+    Some(Repetition {
+        verb,
+        flags: typed(&|id| !NOT_REPEATED.contains(&id) && !is_of_spent_source(id)),
+        spent_source: is_spent.then(|| typed(&is_of_spent_source)),
+        verify: given.try_get_one::<bool>("verify").ok().flatten().copied(),
+    })
 }
 
 /// Empty unless the user has typed this flag.

@@ -73,6 +73,8 @@ async fn supersede_on_change(
 async fn poll_source(args: &RolloutArgs, session: &Session, current: &RunSpec) -> CommandResult<Option<RunSpec>> {
     // No prompt may interrupt the run.
     let mut args = RolloutArgs { yes: true, ..args.clone() };
+    // The user has seen only the hazards of the first recommendation.
+    args.force.force = false;
     args.recommendation.source.quiet = true;
     let specs = load_specs(&args, session).await?.items;
     let workload = &current.recommendation.workload;

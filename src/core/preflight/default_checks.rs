@@ -9,12 +9,14 @@ use crate::core::record::journal::Nature;
 pub(crate) struct Needs {
     pub prometheus: bool,
     pub trial_pod: bool,
+    /// A file cannot say that its values are a revert.
+    pub nature: Nature,
 }
 
 impl PreflightReport {
     pub(crate) fn needs(&self, spec: &RunSpec) -> Needs {
         let prometheus = self.lowered_values(spec).iter().any(|key| *key != ResourceKey::RequestsMemory);
-        Needs { prometheus, trial_pod: self.wants_trial(spec) }
+        Needs { prometheus, trial_pod: self.wants_trial(spec), nature: self.safety.nature }
     }
 
     /// Whether the run gets the analysis of `--verify` without that flag.

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::RunSpec;
+use super::restoration::was_deployed;
 use super::taken_back::TakenBack;
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::record::journal::{Nature, Record};
-use crate::core::record::standing::{lowered, raised};
+use crate::core::record::standing::{Standing, lowered, raised};
 
 impl RunSpec {
     /// Empty unless it supersedes a run that has not passed.
@@ -16,18 +17,29 @@ impl RunSpec {
     }
 
     /// A resumed run keeps the one that it had at its start.
-    pub(crate) fn nature(&self, record: &Record, replicas: &[&PodView], taken_back: &TakenBack) -> Nature {
+    pub(crate) fn nature(
+        &self,
+        record: &Record,
+        standing: &Standing,
+        replicas: &[&PodView],
+        taken_back: &TakenBack,
+    ) -> Nature {
         if let Some(resumed) = record.active().filter(|run| run.started.revision == self.revision()) {
             return resumed.started.judgement.nature;
-        }
-        if self.branch.as_ref().is_some_and(|branch| branch.is_revert) {
-            return Nature::Revert;
         }
 
         let target = self.recommendation.containers();
         let running = replicas.iter().filter(|pod| pod.phase == PodPhase::Running);
         let current = running.map(|pod| pod.accepted_of(target.keys())).collect::<BTreeSet<_>>();
-        let lowers = !lowered(target, &current).is_empty() || !taken_back.lowered().is_empty();
+        let cuts = lowered(target, &current);
+        // Anyone can amend the commit, or add to it.
+        if self.branch.as_ref().is_some_and(|branch| branch.has_revert)
+            && cuts.settings().all(|cut| was_deployed(standing, &cut))
+        {
+            return Nature::Revert;
+        }
+
+        let lowers = !cuts.is_empty() || !taken_back.lowered().is_empty();
         if lowers || raised(target, &current).is_empty() { Nature::Decrease } else { Nature::Increase }
     }
 }

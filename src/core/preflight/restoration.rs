@@ -36,7 +36,7 @@ impl RunSpec {
     }
 }
 
-fn was_deployed(standing: &Standing, value: &Setting) -> bool {
+pub(super) fn was_deployed(standing: &Standing, value: &Setting) -> bool {
     let mut periods = standing.timelines.get(&value.slot).into_iter().flat_map(|timeline| &timeline.periods);
     periods.any(|period| period.amount == Some(value.amount) && period.in_template && !period.is_cancelled())
 }

@@ -29,6 +29,11 @@ impl PreflightReport {
             is_by_selector: spec.request.is_by_selector,
             ..Write::new(&values, replicas.iter().copied(), &others)
         };
+        // An increase is not refused for them. Its persistence stops instead.
+        if !spec.policy.persist.is_none() && self.safety.nature == Nature::Decrease {
+            let earlier = self.safety.standing_values.settings().filter(|value| values.amount(&value.slot).is_none());
+            write.extend(&Write::new(&earlier.collect(), [], std::slice::from_ref(&self.workload.template)));
+        }
         for cut in self.safety.by_hand.cuts.settings() {
             write.lowered.set(cut.clone());
             write.lowered_in_place.set(cut);
@@ -88,11 +93,9 @@ impl PreflightReport {
     fn excuse_at_start(&self, hazard: &mut Hazard, spec: &RunSpec, resized: &ContainerResources) {
         if self.safety.nature != Nature::Decrease {
             hazard.excuse = Some(Excuse::Exempt);
-        } else if resized.has(&hazard.value)
-            || self.record.unpassed().is_some()
-            || hazard.excuse == Some(Excuse::Exempt)
-        {
-            hazard.excuse = None;
+        } else if spec.recommendation.containers().has(&hazard.value) || hazard.is_taken_back {
+            let is_new = resized.has(&hazard.value) || self.record.unpassed().is_some();
+            hazard.excuse.take_if(|excuse| is_new || *excuse == Excuse::Exempt);
         }
 
         if spec.request.force && hazard.response(WritePath::Start) == Response::Refuse {

@@ -50,6 +50,8 @@ pub struct SafetyChecks {
     pub needs_validation: bool,
     pub by_hand: HandResize,
     pub taken_back: TakenBack,
+    /// The validated values of earlier runs, which `--persist` keeps too.
+    pub standing_values: ContainerResources,
     pub nature: Nature,
     /// See [`RunSpec::only_restores`].
     pub is_restoration: bool,

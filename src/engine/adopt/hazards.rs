@@ -1,7 +1,7 @@
 //! The hazards of the values that `adopt` writes to a template. Some are validated, and others finish an undo.
 
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Setting};
 use crate::core::model::suggestion::command;
 use crate::core::preflight::hazards::{
     Evidence, Excuse, Hazard, Refusal, Response, Seen, Wanted, Write, WritePath, kept_values, warnings,
@@ -62,17 +62,19 @@ impl PreflightRunner<'_> {
         let mut values = standing.values();
         values.retain(|name, _| workload.template.contains_key(name));
         let write = Write::new(&values, [], std::slice::from_ref(&workload.template));
+        let write = Write { is_by_selector: options.is_by_selector, ..write };
 
         // The health recheck and the dry runs of the adoption cover the validated values.
         let rechecked = &recheck::since_validation(record, replicas.iter().copied(), self.clock.now());
         let is_undo = restored.settings().any(|value| write.lowered.has(&value));
         let runs = &record.summaries(self.clock.now());
         // An undo waits for no further read.
-        let is_revert = record.validated().is_some_and(|run| run.judgement.nature == Nature::Revert);
-        let is_judged = !is_revert && write.lowered.settings().any(|value| !restored.has(&value));
+        let revert = record.validated().filter(|run| run.judgement.nature == Nature::Revert);
+        let is_undone = |value: &Setting| restored.has(value) || revert.is_some_and(|run| run.target.has(value));
+        let is_judged = write.lowered.settings().any(|value| !is_undone(&value));
 
         let reader = self.hazard_reader();
-        let wanted = Wanted { admission: is_undo, hpas: is_judged, ..Wanted::ALL };
+        let wanted = Wanted { admission: is_undo, hpas: is_judged, history: is_judged, ..Wanted::ALL };
         let mut readings = Box::pin(reader.read(workload, &replicas, runs, &write, wanted)).await;
         if is_judged {
             Box::pin(self.add_history(source, &workload.reference, &replicas, &write, &mut readings)).await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::HARM_TIMEOUT;
 use crate::core::analysis::series::pod_names::PodNames;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::source::coverage::Coverage;
@@ -22,8 +23,6 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::hazards::{Readings, Write};
 use crate::core::preflight::runtime::memory_volume_sizes;
 use crate::engine::preflight::PreflightRunner;
-
-const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// A workload of a long fleet gets newer figures than these.
 const MAX_AGE: Duration = Duration::from_mins(5);
@@ -182,7 +181,7 @@ impl PreflightRunner<'_> {
             answers.insert(index, answer_of(usage));
         };
         let read =
-            timeout(TIME_LIMIT, self.usage(source, &targets, only, &mut Vec::new(), &|_, _| {}, &mut consume)).await;
+            timeout(HARM_TIMEOUT, self.usage(source, &targets, only, &mut Vec::new(), &|_, _| {}, &mut consume)).await;
 
         let (fallback, is_for_all) = match read {
             Ok(Ok(())) => (Ok(BTreeMap::new()), source.is_configured()),

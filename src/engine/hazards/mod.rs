@@ -1,7 +1,7 @@
 //! Reads the facts from which `core::preflight::hazards` judges a decrease.
 //!
-//! A write that lowers nothing sends no request. The reads run side by side, and one that takes over two seconds is
-//! reported as not checked. Only a preflight reads the `history`, which gets ten seconds.
+//! A write that lowers nothing sends no request. The reads run side by side, and one that takes too long is reported
+//! as not checked. Those that can show known harm get ten seconds, but only two for an undo or between two steps.
 
 mod admission;
 pub(super) mod heaps;
@@ -27,6 +27,7 @@ use crate::core::record::evidence::recheck::UnhealthyPod;
 use crate::core::record::journal::{Record, RunSummary};
 
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const HARM_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const NO_ANSWER: &str = "no answer within 2s";
 
 #[derive(Clone, Copy)]
@@ -89,11 +90,12 @@ impl HazardReader<'_> {
             return Readings::default();
         }
 
+        let limit = if wanted.history { HARM_TIMEOUT } else { READ_TIMEOUT };
         let (heaps, usage, annotations, hpas, admission) = tokio::join!(
             OptionFuture::from(wanted.heaps.then(|| heaps::read(self.cluster, workload, replicas, runs, write))),
-            OptionFuture::from(wanted.usage.then(|| self.usage(workload, replicas))),
-            OptionFuture::from(wanted.annotations.then(|| self.annotations(workload))),
-            OptionFuture::from(wanted.hpas.then(|| self.hpas(workload))),
+            OptionFuture::from(wanted.usage.then(|| self.usage(workload, replicas, limit))),
+            OptionFuture::from(wanted.annotations.then(|| self.annotations(workload, limit))),
+            OptionFuture::from(wanted.hpas.then(|| self.hpas(workload, limit))),
             OptionFuture::from(wanted.admission.then(|| admission::objections(self.cluster, workload, write)))
         );
 
@@ -112,9 +114,14 @@ impl HazardReader<'_> {
         }
     }
 
-    pub(super) async fn usage(&self, workload: &WorkloadView, replicas: &[&PodView]) -> Result<CurrentUsage, NoUsage> {
+    pub(super) async fn usage(
+        &self,
+        workload: &WorkloadView,
+        replicas: &[&PodView],
+        limit: Duration,
+    ) -> Result<CurrentUsage, NoUsage> {
         let listing =
-            tokio::time::timeout(READ_TIMEOUT, self.cluster.usage(workload)).await.map_err(|_| NoUsage::Silent)??;
+            tokio::time::timeout(limit, self.cluster.usage(workload)).await.map_err(|_| NoUsage::Silent)??;
         let namespace = workload.reference.namespace.as_str();
         let mut replicas = replicas.iter().copied().cloned().collect::<Vec<_>>();
         listing.apply_to(replicas.iter_mut().map(|pod| (namespace, pod)), self.clock.now())?;
@@ -122,16 +129,19 @@ impl HazardReader<'_> {
     }
 
     /// The list of what was not read names a failure.
-    async fn hpas(&self, workload: &WorkloadView) -> Result<Vec<Hpa>, String> {
-        let hpas = tokio::time::timeout(READ_TIMEOUT, self.cluster.autoscalers(&workload.reference)).await;
-        Ok(hpas.map_err(|_| format!("HPAs are not checked: {NO_ANSWER}"))?.unwrap_or_default())
+    async fn hpas(&self, workload: &WorkloadView, limit: Duration) -> Result<Vec<Hpa>, String> {
+        let hpas = tokio::time::timeout(limit, self.cluster.autoscalers(&workload.reference)).await;
+        Ok(hpas
+            .map_err(|_| format!("HPAs are not checked: no answer within {}s", limit.as_secs()))?
+            .unwrap_or_default())
     }
 
     /// As at the start of a run, a namespace that the user may not read has none.
-    async fn annotations(&self, workload: &WorkloadView) -> Result<TeamAnnotations, String> {
+    async fn annotations(&self, workload: &WorkloadView, limit: Duration) -> Result<TeamAnnotations, String> {
         let read = self.cluster.namespace_annotations(&workload.reference.namespace);
-        let of_namespace = tokio::time::timeout(READ_TIMEOUT, read).await;
-        let of_namespace = of_namespace.map_err(|_| format!("kapr.dev/min is not checked: {NO_ANSWER}"))?;
+        let of_namespace = tokio::time::timeout(limit, read).await;
+        let of_namespace =
+            of_namespace.map_err(|_| format!("kapr.dev/min is not checked: no answer within {}s", limit.as_secs()))?;
         Ok(workload.annotations.clone().or(&of_namespace.unwrap_or_default()))
     }
 }

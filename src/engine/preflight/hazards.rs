@@ -30,7 +30,7 @@ impl<'a> PreflightRunner<'a> {
         let lowered = write.lowered.settings().filter(|value| !write.lowered_in_place.has(value)).collect();
         let beyond_pods = Write { lowered, ..Write::default() };
         let taken_back = Write::new(&write.taken_back, replicas.iter().copied(), &[]);
-        let wanted = Wanted { usage: is_judged && preflight.usage.is_empty(), ..Wanted::HEAPS };
+        let wanted = Wanted { usage: is_judged && preflight.usage.is_empty(), history: is_judged, ..Wanted::HEAPS };
         let runs = &preflight.record.summaries(preflight.at);
         let (mut readings, of_taken_back) = tokio::join!(
             reader.read(workload, replicas, runs, &beyond_pods, wanted),

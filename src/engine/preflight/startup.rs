@@ -66,7 +66,8 @@ impl PreflightRunner<'_> {
         let replicas = owned.clone().collect::<Vec<_>>();
         let taken_back = spec.takes_back(record, &replicas);
         Ok(SafetyChecks {
-            nature: spec.nature(record, &replicas, &taken_back),
+            nature: spec.nature(record, &standing, &replicas, &taken_back),
+            standing_values: standing.values(),
             taken_back,
             branch_refusal,
             unready: repeated.and_then(|run| {

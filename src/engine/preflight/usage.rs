@@ -8,6 +8,7 @@ use crate::core::model::pod::current_usage::{CurrentUsage, NoUsage};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::RunSpec;
 use crate::core::record::standing::lowered;
+use crate::engine::hazards::{HARM_TIMEOUT, READ_TIMEOUT};
 
 impl PreflightRunner<'_> {
     pub(super) fn has_unknown_hpas(&self, namespace: &str) -> bool {
@@ -27,10 +28,14 @@ impl PreflightRunner<'_> {
         let target = spec.recommendation.containers();
         let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
         let current = replicas.clone().map(|pod| pod.accepted_of(target.keys())).collect::<BTreeSet<_>>();
-        if depth == PreflightDepth::Recommendation || lowered(target, &current).is_empty() {
+        let cuts = lowered(target, &current);
+        if depth == PreflightDepth::Recommendation || cuts.is_empty() {
             return Ok(CurrentUsage::default());
         }
 
-        self.hazard_reader().usage(workload, &replicas.collect::<Vec<_>>()).await
+        let is_revert = spec.branch.as_ref().is_some_and(|branch| branch.has_revert);
+        let can_refuse = !is_revert && cuts.settings().any(|cut| cut.slot.key.is_limit());
+        let limit = if can_refuse { HARM_TIMEOUT } else { READ_TIMEOUT };
+        self.hazard_reader().usage(workload, &replicas.collect::<Vec<_>>(), limit).await
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::in_flight::InFlightByNode;
 use crate::clock::Clock;
 use crate::cluster::KubeCluster;
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::pod::{PodUid, Target};
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::WorkloadView;
@@ -17,6 +18,7 @@ use crate::core::rollout::intent::RunIntent;
 use crate::engine::Shutdown;
 use crate::engine::adopt::DeployGate;
 use crate::engine::lease::ProcessIdentity;
+use crate::engine::preflight::PreflightRunner;
 use crate::metrics::Metrics;
 use crate::store::StoredRecord;
 
@@ -27,6 +29,9 @@ pub(crate) struct Runner<'a, S> {
     pub clock: &'a dyn Clock,
     /// `None` without an analysis.
     pub metrics: Option<&'a dyn Metrics>,
+    /// Reads the history for the hazards, if there is a `history_source`.
+    pub preflight: &'a PreflightRunner<'a>,
+    pub history_source: Option<PrometheusSource>,
     /// Tells the deploy command when the workload is held and applying is safe.
     pub deploy_gate: &'a DeployGate,
     /// Shared with the other runs of this process, if any.
@@ -57,6 +62,8 @@ pub(crate) struct RunRequest {
     pub revision: Revision,
     /// Those that the preflight has named.
     pub hazards: Vec<Hazard>,
+    /// The Prometheus that may be asked for later ones. An unconfigured one is discovered.
+    pub history_source: Option<PrometheusSource>,
     /// A person has confirmed this workload at a prompt of its own, which has named those hazards.
     pub is_confirmed_at_prompt: bool,
 }

@@ -3,7 +3,7 @@
 use super::Options;
 use super::shared_room::add_shared_shortages;
 use super::survey::Surveyed;
-use crate::core::model::suggestion::hint;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::model::workload::spans_namespaces;
 use crate::core::rollout::fleet::mode::{AfterRefusal, Order, RunMode};
 use crate::core::rollout::fleet::promotion::WaveGate;
@@ -76,12 +76,20 @@ pub(super) fn take_refusal(workloads: &mut [Surveyed<'_>], options: Options<'_>)
     let has_namespaces = spans_namespaces(workloads.iter().map(|surveyed| &surveyed.member.workload));
     let has_others = workloads.iter().any(|surveyed| surveyed.member.start == Start::HeldBack);
     let refused = workloads.iter_mut().find(|surveyed| surveyed.member.start == Start::StopsAll)?;
-    let error = refused.error.take()?;
+    let workload = refused.member.workload.clone();
+    let mut error = refused.error.take()?;
+
+    let mut forced = Vec::<Suggestion>::new();
+    for command in workloads.iter().filter_map(|surveyed| surveyed.error.as_ref()?.forced()) {
+        if !forced.iter_mut().any(|known| known.merge(command)) {
+            forced.push(command.clone());
+        }
+    }
+    error.hints.extend(forced.into_iter().map(|command| hint!["to go on with other refused workloads: ", command]));
     if options.mode.after_refusal != AfterRefusal::StopAll {
         return Some(error);
     }
 
-    let workload = &refused.member.workload;
     let error = if has_namespaces { error.in_namespace(&workload.namespace) } else { error };
     let advice = if has_others { format!("; {KEEP_GOING_ADVICE}") } else { String::new() };
     Some(error.hint(format!("no workload was changed, because {workload} is refused{advice}")))

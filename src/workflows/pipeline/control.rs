@@ -6,6 +6,7 @@ use crate::cli::args::git::GitArgs;
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::session::Session;
 use crate::clock::Clock as _;
+use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::resources::contains_values;
 use crate::core::model::suggestion::{Hint, hint};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -30,6 +31,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::{control, decreases};
 use crate::source::LoadedRecommendation;
+use crate::workflows::adoption::prometheus_of;
 use crate::workflows::credentials::CredentialGuard;
 use crate::workflows::fitting::{Fitting, fit_to_workload};
 
@@ -265,10 +267,14 @@ impl<'a> ControlRequest<'a> {
         let has_policy = record.compacted.persistence.is_some() || !run.started.policy.persist.is_none();
         let changes_nothing =
             intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();
+        let recorded = &run.started.policy.analysis.prometheus;
+        let given = self.prometheus.and_then(|flags| flags.resolve().ok()).filter(PrometheusSource::is_configured);
+        let history_source = Some(given.unwrap_or_else(|| prometheus_of(session, Some(recorded))));
         let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
         warnings.extend(findings.warnings());
         let hazards = findings.hazards;
         let request = RunRequest {
+            history_source,
             workload,
             read_at: None,
             cached_record: None,

@@ -103,6 +103,8 @@ pub(crate) async fn execute_request(
     let RunEnvironment { screen, deploy_gate, in_flight, metrics, shutdown } = environment;
     let evictions = eviction_tasks(session, &screen, &request.workload.reference.namespace);
     let runner = Runner {
+        preflight: &session.preflight(),
+        history_source: request.history_source.clone(),
         deploy_gate,
         in_flight,
         evictor: Some(&evictions),

@@ -49,8 +49,7 @@ impl<'a> CredentialGuard<'a> {
 
 /// Gives the specs of one cluster what the command line says about all of them.
 pub(crate) fn add_request(args: &RolloutArgs, session: &Session, specs: &mut [RunSpec]) {
-    let selection = args.selection();
-    let is_by_selector = selection.is_listed() && selection.filename.is_empty() && !selection.is_git();
+    let is_by_selector = args.selection().is_by_selector();
     let repetition =
         environment::Scope::current().invocation.get().and_then(|invocation| invocation.repetition.clone());
 
@@ -58,7 +57,8 @@ pub(crate) fn add_request(args: &RolloutArgs, session: &Session, specs: &mut [Ru
         let guard = CredentialGuard::of_rollout(session, args, spec, &|_| {});
         let has_untrusted_prometheus = guard.if_trusted(&spec.policy.analysis.prometheus).is_none();
         let repetition = repetition.clone();
-        spec.request = Request { force: args.force.force, is_by_selector, has_untrusted_prometheus, repetition };
+        spec.request =
+            Request { force: args.force.force, is_by_selector, has_untrusted_prometheus, repetition, ..spec.request };
         spec.wants_default_checks &= !args.force.force;
         session.expect_history_of(&spec.recommendation);
     }
@@ -115,7 +115,9 @@ pub(crate) async fn preflight(
         Box::pin(note_prometheus(session, spec, &report, &mut start)).await;
     }
 
+    let history_source = guard.if_trusted(&spec.policy.analysis.prometheus);
     let request = RunRequest {
+        history_source,
         workload: report.workload,
         read_at,
         cached_record: Some(StoredRecord { record: report.record, version: record_version }),

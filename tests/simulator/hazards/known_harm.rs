@@ -9,6 +9,7 @@ use rstest::rstest;
 use serde_json::json;
 
 use super::AT_ONCE;
+use crate::command_line::recommendation;
 use crate::environment::NAMESPACE;
 use crate::world::assertions::assert_contains;
 use crate::world::{Shop, World, values_of};
@@ -288,4 +289,102 @@ async fn many_workloads_share_their_queries() {
 
     let queries = shop.requests().iter().filter(|request| request.path.contains("/api/v1/query")).count();
     assert!((1..=12).contains(&queries), "{queries}");
+}
+
+#[rstest]
+#[case::only_values(r#""workload":"#, "--set app=limits.memory=256Mi")]
+#[case::with_a_policy(r#""policy":{"pause":"manual"},"workload":"#, "-f -")]
+#[tokio::test(start_paused = true)]
+async fn the_way_on_keeps_all_that_stdin_has_said_about_each_workload(#[case] fields: &str, #[case] source: &str) {
+    let world = World::new().behavior(|pod| pod.memory_usage = 300 << 20);
+    let shop = world.deployment("web", 1, VALUES).deployment("api", 1, VALUES).start().await;
+    let document =
+        |name| recommendation("Deployment", name, &["app=limits.memory=256Mi"]).replace(r#""workload":"#, fields);
+    let mut launch = shop.launch();
+    launch.stdin = ["web", "api"].map(document).concat();
+
+    let refused = launch.spawn("rollout -f - --yes").end().await.exits_with(7);
+
+    for name in ["web", "api"] {
+        assert_contains(&refused.stderr, &[&format!("rollout deployment/{name} -n shop {source} --yes --force")]);
+    }
+}
+
+#[rstest]
+#[case::beside_a_decrease("cpu=400m", 7)]
+#[case::beside_an_increase("cpu=600m", 7)]
+#[tokio::test(start_paused = true)]
+async fn persisting_does_not_carry_a_harmful_value_of_an_earlier_run(#[case] request: &str, #[case] code: u8) {
+    let shop = Row::Minimum.world().start().await;
+    shop.kapr(&format!("rollout deployment/web --limits memory=256Mi {AT_ONCE} --verify=false")).await.succeeds();
+    Row::Minimum.bring_about(&shop).await;
+
+    shop.kapr(&format!("rollout deployment/web --requests {request} --persist=adopt {AT_ONCE}")).await.exits_with(code);
+
+    assert_eq!(shop.template_values("web"), VALUES);
+    assert_eq!(shop.pods_at("web", "requests.cpu=600m"), if request == "cpu=600m" { 2 } else { 0 });
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn resume_sees_harm_that_has_become_known_since(#[values(Row::Peak, Row::Minimum, Row::MorePods)] row: Row) {
+    let shop = row.world().start().await;
+    let line =
+        format!("rollout deployment/web --set {} --steps 1,100% --pause manual --yes --verify=false", row.harmful());
+    shop.kapr(&line).await.exits_with(9);
+    row.bring_about(&shop).await;
+
+    shop.kapr("resume deployment/web --yes").await.exits_with(3);
+
+    assert_eq!(shop.pods_at("web", row.harmful()), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_metrics_api_still_stops_a_limit() {
+    let shop = World::new().behavior(|pod| pod.memory_usage = 300 << 20).deployment("web", 1, VALUES).start().await;
+    shop.sandbox.intercept(Some(Arc::new(|phase, request| {
+        let is_usage = phase == Phase::Before && request.path.contains("metrics.k8s.io");
+        if is_usage { Fault::Delay(Duration::from_secs(5)) } else { Fault::None }
+    })));
+
+    shop.kapr("rollout deployment/web --limits memory=256Mi --yes").await.exits_with(7);
+}
+
+#[rstest]
+#[case::its_resource("--limits memory=900Mi", 7)]
+#[case::another_resource("--requests cpu=400m", 0)]
+#[tokio::test(start_paused = true)]
+async fn an_invalid_minimum_stops_only_what_it_may_mean(#[case] flags: &str, #[case] code: u8) {
+    let shop = World::new().deployment("web", 1, VALUES).start().await;
+    annotate(&shop, "kapr.dev/min", "gone=limits.memory=800Mi").await;
+
+    shop.kapr(&format!("rollout deployment/web {flags} {AT_ONCE}")).await.exits_with(code);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_selector_does_not_adopt_a_decrease_of_an_ignored_workload() {
+    let shop = World::new().deployment("web", 1, VALUES).start().await;
+    shop.kapr(&format!("rollout deployment/web --requests cpu=400m {AT_ONCE}")).await.succeeds();
+    annotate(&shop, "kapr.dev/ignore", "true").await;
+
+    shop.kapr("adopt -l app --yes").await.exits_with(7);
+    shop.kapr("adopt deployment/web --yes").await.succeeds();
+}
+
+#[rstest]
+#[case::as_written("1Gi", 0)]
+#[case::amended("256Mi", 7)]
+#[tokio::test(start_paused = true)]
+async fn only_the_amounts_of_a_revert_are_exempt(#[case] amount: &str, #[case] code: u8) {
+    let shop = World::new().deployment("web", 1, VALUES).repository().start().await;
+    shop.kapr("rollout deployment/web --limits memory=2Gi --yes --persist=adopt").await.succeeds();
+    shop.kapr("commit deployment/web --yes").await.succeeds();
+    shop.git("push -q origin HEAD");
+    shop.git("switch -q -c undo");
+    shop.kapr("commit --revert HEAD --yes").await.succeeds();
+    shop.edit("web.yaml", "1Gi", amount);
+    shop.git("commit -q -a --amend --no-edit");
+    annotate(&shop, "kapr.dev/min", "limits.memory=1500Mi").await;
+
+    shop.kapr(&format!("rollout --from git {AT_ONCE}")).await.exits_with(code);
 }

@@ -5,7 +5,6 @@
 //! Every expected pod gets a state, whether or not the response has series for it. These rules work with and without
 //! `honor_timestamps`. Duplicate series (Prometheus replicas, double scrapes) count once.
 
-use crate::core::analysis::series::Labels;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

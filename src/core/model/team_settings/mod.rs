@@ -262,6 +262,13 @@ impl TeamAnnotations {
         Ok(self.parse_one(IGNORE, parse)?.flatten())
     }
 
+    /// Whether the text of `kapr.dev/min`, valid or not, names the resource of this key.
+    pub(crate) fn minimum_mentions(&self, key: ResourceKey) -> bool {
+        let resource = if key.is_cpu() { "cpu" } else { "memory" };
+        let text = self.parse_one(MIN, |_, text| Ok(text.to_ascii_lowercase()));
+        text.is_ok_and(|text| text.is_some_and(|text| text.contains(resource)))
+    }
+
     pub(crate) fn without_ignore(&self) -> Self {
         let is_ignore = |entry: &&Entry| matches!(entry, Entry::Known { origin, .. } if origin.name == IGNORE);
         Self(self.0.iter().filter(|entry| !is_ignore(entry)).cloned().collect())

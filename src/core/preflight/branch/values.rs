@@ -40,8 +40,8 @@ pub struct BranchValues {
     pub outside_containers: Vec<ResourceChange>,
     /// HEAD is not part of the deployed branch.
     pub has_own_commits: bool,
-    /// Only commits of `commit --revert` change the workload's files.
-    pub is_revert: bool,
+    /// A commit of `commit --revert` changes the workload's files.
+    pub has_revert: bool,
     /// Set if the branch changes the number of replicas.
     pub new_replicas: Option<u64>,
     /// Set if the branch changes the HPAs. They have no status.

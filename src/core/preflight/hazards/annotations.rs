@@ -13,7 +13,9 @@ pub(super) fn find(value: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Evi
     let minimums = annotations.minimums(&containers).ok().flatten();
     let harm = Harm::Minimum { amount: minimums.and_then(|minimums| minimums.values.amount(&value.slot)) };
     let violations = annotations.pin_violations(&containers, &[value.clone()].into_iter().collect());
-    let mut evidence = violations.into_iter().map(|text| Evidence::Known { harm, text }).collect::<Vec<_>>();
+    // An invalid minimum may be meant for this value only if it has its key.
+    let violations = violations.into_iter().filter(|_| annotations.minimum_mentions(value.slot.key));
+    let mut evidence = violations.map(|text| Evidence::Known { harm, text }).collect::<Vec<_>>();
 
     let exclusion = match annotations.ignored_by() {
         Ok(origin) => origin.map(|origin| format!("it has {origin}, and only a selector has chosen it")),

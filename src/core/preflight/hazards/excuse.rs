@@ -65,8 +65,13 @@ impl Hazard {
         let is_reverted =
             author.is_some_and(|run| run.judgement.nature == Nature::Revert && run.target.has(&self.value));
         let is_unjudged_run =
-            active.is_some_and(|run| run.first_ended.is_none() && run.started.judgement.nature != Nature::Decrease);
-        let is_page_cache = self.harm() == Some(Harm::Usage)
+            active.filter(|run| run.first_ended.is_none()).is_some_and(|run| match run.started.judgement.nature {
+                Nature::Unjudged => true,
+                Nature::Decrease => false,
+                // It also persists the values of earlier runs.
+                Nature::Increase | Nature::Revert => run.started.target.has(&self.value) || self.is_taken_back,
+            });
+        let is_page_cache = matches!(self.harm(), Some(Harm::Usage { .. }))
             && slot.key == ResourceKey::LimitsMemory
             && active.is_some_and(|run| run.started.judgement.page_cache.contains(&slot.container));
         (is_reverted || is_unjudged_run || is_page_cache).then_some(Excuse::Exempt)

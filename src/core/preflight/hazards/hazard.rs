@@ -107,7 +107,10 @@ impl Hazard {
     }
 
     pub(crate) const fn is_about_usage(&self) -> bool {
-        matches!(self.evidence, Evidence::Usage(_) | Evidence::Known { harm: Harm::Usage | Harm::Peak { .. }, .. })
+        matches!(
+            self.evidence,
+            Evidence::Usage(_) | Evidence::Known { harm: Harm::Usage { .. } | Harm::Peak { .. }, .. }
+        )
     }
 
     /// Whether it is a denial of a higher amount than the value's.

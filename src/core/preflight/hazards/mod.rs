@@ -95,16 +95,19 @@ pub struct Wanted {
     pub annotations: bool,
     pub admission: bool,
     pub hpas: bool,
+    pub history: bool,
 }
 
 impl Wanted {
     pub(crate) const NOTHING: Self =
-        Self { heaps: false, usage: false, annotations: false, admission: false, hpas: false };
+        Self { heaps: false, usage: false, annotations: false, admission: false, hpas: false, history: false };
     pub(crate) const HEAPS: Self = Self { heaps: true, ..Self::NOTHING };
     /// For a step of a run, whose start has asked for the others.
     pub(crate) const STEP: Self = Self { usage: true, ..Self::HEAPS };
     /// All that an undo or an output needs.
-    pub(crate) const ALL: Self = Self { heaps: true, usage: true, annotations: true, admission: true, hpas: false };
+    pub(crate) const ALL: Self = Self { heaps: true, usage: true, annotations: true, admission: true, ..Self::NOTHING };
+    /// All that can show known harm.
+    pub(crate) const HARM: Self = Self { annotations: true, hpas: true, history: true, ..Self::STEP };
 }
 
 /// The hazards of a write, with those of a memory limit last.

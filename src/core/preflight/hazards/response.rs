@@ -2,6 +2,7 @@
 
 use super::{Evidence, Excuse, Hazard};
 use crate::core::preflight::next_pod::AdmissionObjection;
+use crate::core::record::journal::Harm;
 
 /// How a write comes about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +50,9 @@ impl Hazard {
             (P::Start | P::Persist, _) if is_known_harm => Response::Refuse,
             // A kill at the new limit fails the run instead, which denies the value.
             (P::Continue, E::Killed { is_new: false, .. } | E::KilledInRun { .. }) => Response::Warn,
+            (P::Continue, E::Known { harm: Harm::Kill { limit, .. }, .. }) if *limit == self.value.amount => {
+                Response::Warn
+            }
             (P::Continue, _) if is_known_harm => Response::RollBack,
             // These hold for an increase and for a revert too.
             (P::Start, E::Heap { is_certain: true, is_in_place: true, .. })

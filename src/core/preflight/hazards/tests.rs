@@ -267,7 +267,8 @@ const BLAMED: [Response; 9] = [Refuse, Warn, Refuse, Warn, Refuse, Warn, Refuse,
 #[case::new_kill(Scene::new().with_kill(1100), KNOWN_HARM)]
 #[case::older_kill(Scene::new().with_kill(900), EARLIER_KILL)]
 #[case::kill_before_last_week(Scene::new().with_kill(900).a_week_later(), ONLY_WARNINGS)]
-#[case::kill_in_the_history(Scene::new().with_kill_in_history(400), KNOWN_HARM)]
+#[case::kill_in_the_history(Scene::new().with_kill_in_history(450), KNOWN_HARM)]
+#[case::kill_at_the_same_limit(Scene::new().with_kill_in_history(400), EARLIER_KILL)]
 #[case::kill_and_an_older_record(Scene::new().of_older_record().with_kill(1100), ONLY_WARNINGS)]
 #[case::below_a_denied_limit(
     Scene::new().with_denial("limits.memory=450Mi", killed()).a_week_later(),
@@ -298,14 +299,6 @@ const BLAMED: [Response; 9] = [Refuse, Warn, Refuse, Warn, Refuse, Warn, Refuse,
     Scene::new().with_denial("limits.memory=400Mi,requests.cpu=100m", crashed("app", "exited with code 1")),
     ONLY_TO_RUN
 )]
-#[case::memory_usage(Scene::new().with_usage(), KNOWN_HARM)]
-#[case::usage_that_is_page_cache(Scene::new().with_usage().with_peak(555, 100), ONLY_WARNINGS)]
-#[case::peak(Scene::new().with_peak(555, 401), KNOWN_HARM)]
-#[case::cpu_usage(Scene::new().writing("limits.cpu=600m").with_usage(), KNOWN_HARM)]
-#[case::usage_above_a_request(Scene::new().writing("requests.memory=400Mi").with_usage(), ONLY_WARNINGS)]
-#[case::minimum(Scene::new().with_minimum(), KNOWN_HARM)]
-#[case::more_pods(Scene::new().writing("requests.cpu=50m").with_hpa(Some(80)), KNOWN_HARM)]
-#[case::forced_usage(Scene::new().with_usage().forced(), ONLY_WARNINGS)]
 #[case::forced_kill(Scene::new().with_kill(900).forced(), ONLY_WARNINGS)]
 #[case::kill_after_force(Scene::new().with_kill(900).forced().with_kill(1100), KNOWN_HARM)]
 #[case::higher_peak_after_force(Scene::new().with_peak(450, 450).forced().with_peak(800, 800), KNOWN_HARM)]
@@ -366,4 +359,13 @@ fn only_a_guaranteed_pod_keeps_its_request_with_its_limit(#[case] pod: &str, #[c
     let kept = kept_values(&scene.hazards(), WritePath::Undo { returns_to_run: false }, &scene.write(), &[&scene.pod]);
 
     assert_eq!(kept.iter().map(|kept| kept.slot.key).collect::<Vec<_>>(), expected);
+}
+
+#[rstest]
+#[case::still_rising(700, Warn)]
+#[case::far_higher(1200, Refuse)]
+fn a_forced_usage_covers_only_a_similar_peak(#[case] peak: u64, #[case] expected: Response) {
+    let found = Scene::new().with_usage().forced().with_peak(peak, peak).hazards();
+
+    assert_eq!(found.last().unwrap().response(WritePath::Persist), expected);
 }

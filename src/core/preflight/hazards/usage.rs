@@ -24,21 +24,24 @@ impl Readings {
 
     /// Whether the pods exceed this memory limit only by page cache.
     pub(crate) fn exceed_by_page_cache(&self, limit: &Setting) -> bool {
-        self.exceed(limit) && against_limit(limit, self).is_none()
+        self.exceed(limit) && against_limit(limit, self).is_empty()
     }
 }
 
-pub(super) fn find(value: &Setting, facts: &Facts<'_>) -> Option<Evidence> {
-    let harm = if value.slot.key.is_limit() { against_limit(value, facts.readings) } else { None };
-    harm.or_else(|| facts.readings.usage.excess(value).map(Evidence::Usage))
+pub(super) fn find(value: &Setting, facts: &Facts<'_>) -> Vec<Evidence> {
+    let harms = if value.slot.key.is_limit() { against_limit(value, facts.readings) } else { Vec::new() };
+    if harms.is_empty() { Vec::from_iter(facts.readings.usage.excess(value).map(Evidence::Usage)) } else { harms }
 }
 
-fn against_limit(limit: &Setting, readings: &Readings) -> Option<Evidence> {
+/// A peak is named beside the current usage if `--force` for that usage would not cover it.
+fn against_limit(limit: &Setting, readings: &Readings) -> Vec<Evidence> {
     let needed = readings.needed_now();
-    if needed.peak(&limit.slot) > Some(limit.amount) {
-        return Some(Evidence::Known { harm: Harm::Usage, text: needed.excess(limit)? });
-    }
-    peak_above(limit, &readings.history)
+    let usage = needed.peak(&limit.slot).filter(|amount| *amount > limit.amount).map(|amount| Harm::Usage { amount });
+    let is_covered = |peak: &Evidence| matches!(peak, Evidence::Known { harm, .. } if usage.is_some_and(|usage| usage.includes(*harm)));
+    let peak = peak_above(limit, &readings.history).filter(|peak| !is_covered(peak));
+
+    let of_usage = usage.zip(needed.excess(limit)).map(|(harm, text)| Evidence::Known { harm, text });
+    of_usage.into_iter().chain(peak).collect()
 }
 
 fn peak_above(Setting { slot, amount }: &Setting, history: &BTreeMap<String, Extremes>) -> Option<Evidence> {

@@ -66,6 +66,16 @@ impl Write {
         Self { for_template: ContainerResources::new(), taken_back: taken_back.values, ..write }
     }
 
+    /// Adds the decreases of a write of other values to the template.
+    pub(crate) fn extend(&mut self, other: &Self) {
+        for value in other.lowered.settings() {
+            self.values.set(value.clone());
+            self.for_template.set(value.clone());
+            self.lowered.set(value);
+        }
+        other.replaced.settings().for_each(|value| self.replaced.set(value));
+    }
+
     pub(crate) fn lowered_in_template(&self) -> ContainerResources {
         self.for_template.settings().filter(|value| self.lowered.amount(&value.slot).is_some()).collect()
     }

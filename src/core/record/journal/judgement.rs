@@ -52,7 +52,7 @@ pub struct Override {
 #[serde(tag = "kind", rename_all = "camelCase")]
 pub enum Harm {
     /// A pod uses more than the limit now.
-    Usage,
+    Usage { amount: u64 },
     /// A pod has used this much memory within the last week.
     Peak { bytes: u64 },
     /// A container was OOM-killed at this limit within the last week. Prometheus gives no time.
@@ -78,12 +78,23 @@ impl Judgement {
     }
 }
 
+impl Harm {
+    /// Whether `other` is this usage, which may double before a runaway pod has its limit.
+    pub(crate) const fn includes(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (Self::Usage { amount }, Self::Usage { amount: later } | Self::Peak { bytes: later }) if later <= amount.saturating_mul(2)
+        )
+    }
+}
+
 impl Override {
     /// Whether `harm` is the one that the user has accepted, and no later or worse one.
     pub(crate) fn covers(&self, harm: Harm) -> bool {
         match (self.harm, harm) {
-            // The usage of a runaway pod keeps rising until it has its limit.
-            (Harm::Usage, Harm::Peak { .. }) => true,
+            // A cap is meant to throttle, however far the demand rises.
+            (Harm::Usage { .. }, Harm::Usage { .. }) if self.slot.key.is_cpu() => true,
+            (usage @ Harm::Usage { .. }, _) => usage.includes(harm),
             (Harm::Peak { bytes: accepted } | Harm::Kill { limit: accepted, .. }, Harm::Peak { bytes }) => {
                 bytes <= accepted.saturating_add(accepted / 100 * PEAK_GROWTH_PERCENT)
             }

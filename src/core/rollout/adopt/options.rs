@@ -17,6 +17,8 @@ pub(crate) struct AdoptOptions {
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
     pub force: bool,
+    /// No name, file or branch has chosen the workload.
+    pub is_by_selector: bool,
 }
 
 impl AdoptOptions {

@@ -17,7 +17,7 @@ use crate::core::preflight::hazards::{
 };
 use crate::core::record::evidence::recheck::unhealthy_pods;
 use crate::core::record::journal::adoption::{Adoption, AdoptionState};
-use crate::core::record::journal::{Entry, Stage};
+use crate::core::record::journal::{Entry, Nature, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::rollout::effect::HazardQuery;
@@ -65,6 +65,8 @@ enum Naming {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Guard {
     reading: Reading,
+    /// Another process has started the run.
+    is_resumed: bool,
     /// The last checkpoint that this process has passed, and when.
     passed: Option<(Checkpoint, ConnectedInstant)>,
     /// Each hazard gets one warning.
@@ -86,7 +88,7 @@ impl Guard {
     fn take_readings(
         &mut self,
         wanted_for: Checkpoint,
-        write: &Write,
+        query: HazardQuery,
         now: ConnectedInstant,
         out: &mut PendingOutput,
     ) -> Option<Readings> {
@@ -99,12 +101,12 @@ impl Guard {
             {
                 Some(*readings)
             }
-            Reading::None | Reading::Awaited(_) | Reading::Received { .. } if write.lowered.is_empty() => {
+            Reading::None | Reading::Awaited(_) | Reading::Received { .. } if query.write.lowered.is_empty() => {
                 Some(Readings::default())
             }
             Reading::None | Reading::Awaited(_) | Reading::Received { .. } => {
                 self.reading = Reading::Awaited(wanted_for);
-                out.hazard_query = Some(wanted_for.query(write.clone()));
+                out.hazard_query = Some(query);
                 None
             }
         }
@@ -134,14 +136,15 @@ impl Rollout {
     /// Makes the run judge its decreases. The user has seen the `named` hazards. `is_preflight_fresh` says that the
     /// preflight of a new run has only just read the facts.
     #[must_use]
-    pub(crate) fn guarded(mut self, named: &[Hazard], is_preflight_fresh: bool) -> Self {
+    pub(crate) fn guarded(mut self, named: &[Hazard], is_resumed: bool, is_preflight_fresh: bool) -> Self {
         let of_preflight = Reading::Received {
             checkpoint: Checkpoint::Step,
             at: ConnectedInstant::default(),
             readings: Box::default(),
         };
         let reading = if is_preflight_fresh { of_preflight } else { Reading::None };
-        self.guard = Some(Guard { reading, named: named.iter().map(Hazard::id).collect(), ..Guard::default() });
+        self.guard =
+            Some(Guard { reading, is_resumed, named: named.iter().map(Hazard::id).collect(), ..Guard::default() });
         self
     }
 
@@ -208,7 +211,11 @@ impl Rollout {
 
         let workload = observation.workload.view();
         let write = workload.map_or_default(|workload| self.write_at(checkpoint, workload, observation));
-        let Some(readings) = self.guard.as_mut().and_then(|guard| guard.take_readings(checkpoint, &write, now, out))
+        let mut query = checkpoint.query(write.clone());
+        if self.lacks_preflight(checkpoint, &write) {
+            query.wanted = Wanted::HARM;
+        }
+        let Some(readings) = self.guard.as_mut().and_then(|guard| guard.take_readings(checkpoint, query, now, out))
         else {
             return Progress::Waiting;
         };
@@ -223,6 +230,24 @@ impl Rollout {
             guard.passed = Some((checkpoint, now));
         }
         progress
+    }
+
+    /// Whether harm may have become known since a preflight has last looked at this decrease.
+    fn lacks_preflight(&self, checkpoint: Checkpoint, write: &Write) -> bool {
+        let started = &self.run.started;
+        let is_decrease = started.judgement.nature == Nature::Decrease;
+        let lowers_earlier_value = write.lowered.settings().any(|value| started.target.amount(&value.slot).is_none());
+
+        match checkpoint {
+            Checkpoint::Step => {
+                is_decrease && self.guard.as_ref().is_some_and(|guard| guard.is_resumed && guard.passed.is_none())
+            }
+            // `adopt` has just had its own.
+            Checkpoint::Persist => {
+                started.task.is_rollout() && self.run.first_ended.is_none() && (is_decrease || lowers_earlier_value)
+            }
+            Checkpoint::AfterSteps | Checkpoint::Undo => false,
+        }
     }
 
     /// Names the hazards of an automatic rollback. Only its end waits for that.
@@ -241,7 +266,12 @@ impl Rollout {
             return Progress::Continue;
         }
 
-        let Some(readings) = guard.take_readings(Checkpoint::Undo, &write, observation.connected_now, out) else {
+        let Some(readings) = guard.take_readings(
+            Checkpoint::Undo,
+            Checkpoint::Undo.query(write.clone()),
+            observation.connected_now,
+            out,
+        ) else {
             guard.automatic = Naming::Reading(Box::new(write));
             return Progress::Waiting;
         };
@@ -347,7 +377,8 @@ impl Rollout {
             return Progress::Waiting;
         }
         if let Some(hazard) = last_with(Response::Refuse) {
-            return self.refuse_to_keep(hazard.with_remedy(), "", observation, out);
+            let way_on = if hazard.harm().is_some() { "; `adopt --force` keeps the values anyway" } else { "" };
+            return self.refuse_to_keep(hazard.with_remedy() + way_on, "", observation, out);
         }
 
         if let Some(guard) = &mut self.guard {

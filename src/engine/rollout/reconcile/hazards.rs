@@ -30,6 +30,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
         let runs = journal.record.summaries(reader.clock.now());
         // As for the poll, the shared cache may lag behind what this run has already observed.
         let bypass_cache = self.cache.has_new_unowned;
+        let (preflight, history_source) = (self.runner.preflight, self.runner.history_source.as_ref());
 
         let read = async move {
             let replicas = pods.iter().collect::<Vec<_>>();
@@ -38,6 +39,10 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
                 reader.read(&workload, &replicas, &runs, &query.write, query.wanted),
                 OptionFuture::from(reread)
             );
+            if let Some(source) = history_source.filter(|_| query.wanted.history) {
+                Box::pin(preflight.add_history(source, &workload.reference, &replicas, &query.write, &mut readings))
+                    .await;
+            }
 
             let current = current.transpose().unwrap_or_else(|reason| {
                 readings.not_checked.push(format!("the template is not checked again: {reason}"));

@@ -126,7 +126,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         let is_preflight_fresh = !is_resumed && request.read_at.is_some_and(|at| at.elapsed() < FACTS_LIFETIME);
         let rollout = Rollout::new(request.workload.reference.clone(), run, self.server_minor)
             .with_history(&journal.record)
-            .guarded(&request.hazards, is_preflight_fresh)
+            .guarded(&request.hazards, is_resumed, is_preflight_fresh)
             .showing_figures(self.in_flight.is_none());
         let (mut result, lease) =
             run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;

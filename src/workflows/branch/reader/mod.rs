@@ -262,7 +262,7 @@ impl BranchReader {
         let values = match self.branch_values(&query, &deployed, base.as_ref(), &head).await? {
             Ok(values) => BranchValues {
                 replaced: proposals.replaced(&head.values),
-                is_revert: proposals.is_revert,
+                has_revert: proposals.has_revert,
                 proposed: proposals.latest_values,
                 ..values
             },

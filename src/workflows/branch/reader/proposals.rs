@@ -13,8 +13,8 @@ pub(super) struct Proposals {
     pub leading: Vec<Proposal>,
     /// The last proposal for each value, anywhere on the branch.
     pub latest_values: ContainerResources,
-    /// Only commits of `commit --revert` change the workload's files.
-    pub is_revert: bool,
+    /// A commit of `commit --revert` changes the workload's files.
+    pub has_revert: bool,
 }
 
 impl Proposals {
@@ -26,7 +26,7 @@ impl Proposals {
             let has_sentence = commit.entry.message.lines().any(|line| line.trim_start().starts_with(REVERTS));
             has_sentence && commit.proposals.iter().all(|proposal| proposal.values.is_empty())
         };
-        let is_revert = commits.clone().next().is_some() && commits.clone().all(reverts);
+        let has_revert = commits.clone().any(reverts);
         let by_commit = commits.map(|commit| &commit.proposals);
 
         let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
@@ -34,7 +34,7 @@ impl Proposals {
         let all = by_commit.clone().flat_map(|found| found.iter().rev()).filter(is_own);
         let latest_values = all.flat_map(|proposal| proposal.values.settings()).collect();
         let leading = by_commit.take_while(|found| !found.is_empty()).flat_map(|found| found.iter().rev());
-        Self { leading: leading.filter(is_own).cloned().collect(), latest_values, is_revert }
+        Self { leading: leading.filter(is_own).cloned().collect(), latest_values, has_revert }
     }
 
     /// What the first proposal for each value has replaced, if HEAD still has a proposed value there.
