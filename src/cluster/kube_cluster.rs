@@ -80,7 +80,7 @@ pub struct KubeCluster {
     prometheus_hint: Arc<tokio::sync::OnceCell<Option<String>>>,
     release_names: Arc<tokio::sync::OnceCell<BTreeSet<String>>>,
     /// By namespace, for a fleet.
-    usage: Arc<TtlCache<String, SharedUsage>>,
+    usage: Arc<TtlCache<(String, std::time::Duration), SharedUsage>>,
     /// Informers by namespace.
     informers: Arc<Mutex<BTreeMap<String, Arc<NamespaceInformers>>>>,
     pub(super) generations: Arc<GenerationLists>,
@@ -168,14 +168,15 @@ impl KubeCluster {
     }
 
     /// The usage of the workload's pods, and for a fleet or a snapshot that of its whole namespace.
-    pub(crate) async fn usage(&self, workload: &WorkloadView) -> SharedUsage {
+    pub(crate) async fn usage(&self, workload: &WorkloadView, limit: std::time::Duration) -> SharedUsage {
         let namespace = &workload.reference.namespace;
         if !self.has_informers(namespace) && !self.is_snapshot {
-            return UsageListing::read(&self.write, Some(namespace), &workload.selector).await.map(Arc::new);
+            return UsageListing::read(&self.write, Some(namespace), &workload.selector, limit).await.map(Arc::new);
         }
 
-        let read = async { Ok::<_, NoUsage>(UsageListing::read(&self.write, Some(namespace), "").await.map(Arc::new)) };
-        self.usage.get_or_load(namespace.clone(), DEFAULT_TTL, |usage| Some(usage.clone()), read).await?
+        let read =
+            async { Ok::<_, NoUsage>(UsageListing::read(&self.write, Some(namespace), "", limit).await.map(Arc::new)) };
+        self.usage.get_or_load((namespace.clone(), limit), DEFAULT_TTL, |usage| Some(usage.clone()), read).await?
     }
 
     /// The workload as JSON, including its complete template.

@@ -34,9 +34,9 @@ use crate::core::record::run::pause::Pause;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::fleet::{MaxFailed, Parallel, common_cause};
 use crate::error::{CommandError, CommandResult, ErrorKind};
-use crate::http_client::is_loopback;
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
+use crate::metrics;
 use crate::render::term::text::plural;
 use crate::workflows::fleet;
 use crate::workflows::pipeline::Clusters;
@@ -205,7 +205,7 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec], needs: &[
             continue;
         }
 
-        let is_local = !spec.policy.queries_prometheus() && is_local(&spec.policy.analysis.prometheus);
+        let is_local = !spec.policy.queries_prometheus() && metrics::works_only_here(&spec.policy.analysis.prometheus);
         let found = if !spec.policy.verify && !needs.prometheus {
             Ok(PrometheusSource::default())
         } else if is_local {
@@ -222,12 +222,6 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec], needs: &[
         }
     }
     Ok(notices)
-}
-
-/// Whether it has credentials or an address that a Job cannot use.
-fn is_local(source: &PrometheusSource) -> bool {
-    let url = source.url.as_deref().and_then(|url| reqwest::Url::parse(url).ok());
-    source.needs_local_credentials() || source.sigv4.is_some() || url.as_ref().is_some_and(is_loopback)
 }
 
 /// A Recommendation document with all of its settings.

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cluster::KubeCluster;
 use crate::core::model::pod::current_usage::CurrentUsage;
 use crate::core::model::workload::WorkloadView;
-use crate::core::rollout::machine::cpu_guard::CpuQuery;
+use crate::core::rollout::effect::CpuQuery;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,7 +20,7 @@ pub(super) async fn samples(cluster: &KubeCluster, workload: &WorkloadView, quer
     let mut window = Duration::ZERO;
 
     loop {
-        if let Ok(Ok(listing)) = timeout(READ_TIMEOUT, cluster.usage(workload)).await {
+        if let Ok(listing) = cluster.usage(workload, READ_TIMEOUT).await {
             awaited.retain(|(pod, resized_at)| {
                 let Some(metrics) = listing.of_pod(&workload.reference.namespace, pod) else { return true };
                 window = window.max(metrics.window);

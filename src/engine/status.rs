@@ -66,7 +66,7 @@ impl<S: Store + Sync> StatusReader<'_, S> {
         let (stored, pods, usage, reports) = tokio::join!(
             self.read_record_and_lease(&owner, None),
             self.cluster.pods(workload),
-            Box::pin(self.cluster.usage(workload)),
+            Box::pin(self.cluster.usage(workload, super::hazards::READ_TIMEOUT)),
             Box::pin(self.cluster.reports(&workload.reference.namespace))
         );
         let (stored, mut pods) = (stored?, pods?.pods);

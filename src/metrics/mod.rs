@@ -55,6 +55,14 @@ pub trait Metrics: Send + Sync {
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>>;
 }
 
+/// Whether it has credentials or an address that a Job cannot use.
+pub(crate) fn works_only_here(source: &PrometheusSource) -> bool {
+    let url = source.url.as_deref().and_then(|url| http::parse_url(url).ok());
+    source.needs_local_credentials()
+        || source.sigv4.is_some()
+        || url.as_ref().is_some_and(crate::http_client::is_loopback)
+}
+
 /// Rejects an invalid or unsupported address. Reads no files and sends no request, so a dry run can use it.
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
     let has_trust = source.ca_file.is_some() || source.insecure_skip_tls_verify;

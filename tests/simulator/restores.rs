@@ -109,7 +109,7 @@ async fn roll_back_stuck_deploy(replicas: usize, is_helm: bool, has_canary: bool
     deploy(&shop, good).await;
     let healthy = uids(&shop);
     if has_canary {
-        shop.screen("rollout deployment/web --limits memory=48Mi --steps 100% --yes", 0).await;
+        shop.screen("rollout deployment/web --limits memory=48Mi --steps 100% --verify=false --yes", 0).await;
     }
     deploy(&shop, bad).await;
 

@@ -17,7 +17,7 @@ use crate::core::record::startup::StartupMode;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Run options")]
 pub struct PolicyFlags {
-    /// Analyze every decrease; =false turns the default checks off
+    /// Analyze every decrease, or none with =false
     ///
     /// By default, a lower limit gets a trial pod and an analysis, and a CPU request below the usage gets an analysis.
     /// The plan and the result list what is not checked. With --verify, several workloads run at once: see --parallel.

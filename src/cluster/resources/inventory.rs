@@ -97,7 +97,7 @@ impl KubeCluster {
         let lister = Lister { client: &self.read, namespace, selector };
         let (reports, usage, pods, Workloads { views, error, lacks_jobs }) = tokio::join!(
             Box::pin(ReportListing::read(&self.read, namespace)),
-            UsageListing::read(&self.write, namespace, ""),
+            UsageListing::read(&self.write, namespace, "", super::pod_metrics::USAGE_TIMEOUT),
             list_pods(&api, "", &self.interner, listed_pod),
             Box::pin(lister.workloads()),
         );

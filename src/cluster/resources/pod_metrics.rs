@@ -16,7 +16,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::pod::current_usage::{ContainerMetrics, NoUsage, PodMetrics};
 
 /// No command waits longer for something that only adds to its answer.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const USAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// By namespace and name.
 #[derive(Default, Debug)]
@@ -44,10 +44,15 @@ struct Container {
 
 impl UsageListing {
     /// `client` must not retry, or a stopped server would cost the whole timeout.
-    pub(crate) async fn read(client: &Client, namespace: Option<&str>, selector: &str) -> Result<Self, NoUsage> {
+    pub(crate) async fn read(
+        client: &Client,
+        namespace: Option<&str>,
+        selector: &str,
+        limit: Duration,
+    ) -> Result<Self, NoUsage> {
         // Most servers have only the beta version so far.
-        match Self::read_version(client, "v1beta1", namespace, selector).await {
-            Err(NoUsage::NotInstalled) => Self::read_version(client, "v1", namespace, selector).await,
+        match Self::read_version(client, "v1beta1", namespace, selector, limit).await {
+            Err(NoUsage::NotInstalled) => Self::read_version(client, "v1", namespace, selector, limit).await,
             answer => answer,
         }
     }
@@ -57,13 +62,14 @@ impl UsageListing {
         version: &str,
         namespace: Option<&str>,
         selector: &str,
+        limit: Duration,
     ) -> Result<Self, NoUsage> {
         let scope = namespace.map_or_else(String::new, |namespace| format!("/namespaces/{namespace}"));
         let request = Request::new(format!("/apis/metrics.k8s.io/{version}{scope}/pods"))
             .list(&ListParams::default().labels(selector));
         let request = request.map_err(|error| NoUsage::Failed(error.to_string()))?;
 
-        let page = match tokio::time::timeout(TIMEOUT, client.request::<Page<Item>>(request)).await {
+        let page = match tokio::time::timeout(limit, client.request::<Page<Item>>(request)).await {
             Ok(Ok(page)) => page,
             Ok(Err(kube::Error::Api(status))) if status.code == 404 => return Err(NoUsage::NotInstalled),
             Ok(Err(kube::Error::Api(status))) if status.code == 403 => return Err(NoUsage::Forbidden),
@@ -71,7 +77,7 @@ impl UsageListing {
                 return Err(NoUsage::Failed("its server is unavailable".to_owned()));
             }
             Ok(Err(error)) => return Err(NoUsage::Failed(one_line(&format_error(&error)))),
-            Err(_) => return Err(NoUsage::Silent),
+            Err(_) => return Err(NoUsage::Silent(limit)),
         };
 
         let mut listing = Self::default();

@@ -1,6 +1,8 @@
 //! Side effects of the state machine, as data. The engine performs them in order. `Record` always comes first, and no
 //! other effect runs until that write has succeeded.
 
+use jiff::Timestamp;
+
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::model::pod::pod_level;
 use crate::core::model::pod::{ContainerRole, ContainerView, PodUid, PodView, Target};
@@ -10,7 +12,13 @@ use crate::core::record::journal::Entry;
 use crate::core::record::persist::PersistRequest;
 use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
-use crate::core::rollout::machine::cpu_guard::CpuQuery;
+
+/// The request for the samples that guard a lower CPU limit.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CpuQuery {
+    /// Each name with the time at which that pod got its limit.
+    pub pods: Vec<(Box<str>, Timestamp)>,
+}
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {

@@ -351,6 +351,7 @@ mod tests {
             7,
             vec![Entry::AtTarget { has_unwell_pods: false, step: 0, pods: 1, generations: Generations::default() }],
         );
+        let record = write(record, 8, vec![Entry::Passed { step: 0, throttling: None }]);
         let record = write(record, 8, vec![pods_selected(1)]);
         let more = reported(&mut watcher, &record, &inspection_of(&[PodState::Ready, PodState::Chosen]), 9);
         let want = ["7: target 0", "8: passed 0", "8: step 1 2 web-1", "9: web-0 Ready", "9: web-1 Chosen"];

@@ -120,8 +120,9 @@ impl HazardReader<'_> {
         replicas: &[&PodView],
         limit: Duration,
     ) -> Result<CurrentUsage, NoUsage> {
-        let listing =
-            tokio::time::timeout(limit, self.cluster.usage(workload)).await.map_err(|_| NoUsage::Silent)??;
+        let listing = tokio::time::timeout(limit, self.cluster.usage(workload, limit))
+            .await
+            .map_err(|_| NoUsage::Silent(limit))??;
         let namespace = workload.reference.namespace.as_str();
         let mut replicas = replicas.iter().copied().cloned().collect::<Vec<_>>();
         listing.apply_to(replicas.iter_mut().map(|pod| (namespace, pod)), self.clock.now())?;

@@ -168,7 +168,8 @@ async fn printed_settings_have_no_secrets() {
     for line in [&["plan", "deploy/web", "-o=json"][..], &["job", "deploy/web"]] {
         let output = workdir.run(&[line, &settings[..]].concat());
         assert_eq!(output.code, Some(0), "{output:?}");
-        assert!(output.stdout.contains("127.0.0.1:1"), "{output:?}");
+        // A Job cannot use that address.
+        assert_eq!(output.stdout.contains("127.0.0.1:1"), line[0] == "plan", "{output:?}");
         assert_no_secret(&output);
     }
 }

@@ -230,30 +230,9 @@ async fn a_job_gets_what_its_checks_need(
             items(&rule["verbs"]).contains(&json!(verb)) && items(&rule["resources"]).contains(&json!(resource))
         })
     };
-    assert_eq!((grants("get", "services/proxy"), grants("create", "pods")), (has_prometheus, creates_pods));
+    assert_eq!((grants("create", "services/proxy"), grants("create", "pods")), (has_prometheus, creates_pods));
 
     let file = objects.iter().find_map(|object| object["data"]["0.yaml"].as_str()).unwrap();
     assert_eq!(serde_saphyr::from_str::<Value>(file).unwrap()["spec"]["policy"]["verify"], verify);
     assert!(!file.contains("127.0.0.1"), "{file}");
-}
-
-#[rstest]
-#[case::a_pipeline(&[], "", false)]
-#[case::verbose(&[], "-v", true)]
-#[case::a_terminal(&[Stream::Stderr], "", true)]
-#[tokio::test(start_paused = true)]
-async fn the_log_of_a_trial_pod_stays_out_of_a_pipeline(
-    #[case] terminals: &[Stream],
-    #[case] flag: &str,
-    #[case] is_shown: bool,
-) {
-    let shop = start(World::new(), 10).await;
-    shop.sandbox.behave(NAMESPACE, "", |pod| pod.startup_memory = Some(100 << 20));
-    let mut launch = shop.launch();
-    launch.terminals = terminals.to_vec();
-
-    let output =
-        launch.spawn(&format!("rollout deployment/web --limits memory=40Mi --yes {flag}")).end().await.exits_with(3);
-
-    assert_eq!(output.stderr.contains("The log of container"), is_shown, "{}", output.stderr);
 }

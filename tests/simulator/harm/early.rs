@@ -75,7 +75,7 @@ async fn a_run_of_only_the_requests_keeps_the_limits_and_belongs_to_its_file() {
 #[tokio::test(start_paused = true)]
 async fn a_check_that_comes_too_early_vouches_for_nothing() {
     let cluster = Cluster::web(1).await;
-    cluster.run("rollout deployment/web --set limits.memory=512Mi --yes").await;
+    cluster.run("rollout deployment/web --set limits.memory=512Mi --verify=false --yes").await;
     let checked = cluster.run("status deployment/web --verify -o json").await.1.document();
     assert_eq!(checked["next"][0], "kubectl kapr status deployment/web -n shop --verify");
 }

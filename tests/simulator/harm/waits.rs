@@ -12,8 +12,8 @@ use crate::environment::NAMESPACE;
 /// Four pods have a CPU limit of 400m, and the default steps resize 1, 2 and 4 of them.
 #[rstest]
 #[case::an_increase("limits.cpu=800m", 30)]
-#[case::a_decrease("limits.cpu=350m", 210)]
-#[case::both("limits.cpu=800m,limits.memory=512Mi", 210)]
+#[case::a_lower_limit("limits.cpu=350m --verify=false", 210)]
+#[case::both("limits.cpu=800m,limits.memory=512Mi --verify=false", 210)]
 #[case::the_same_pause_by_a_flag("limits.cpu=800m --pause 1m", 210)]
 #[case::other_steps("limits.cpu=800m --steps 1,100%", 20)]
 #[tokio::test(start_paused = true)]

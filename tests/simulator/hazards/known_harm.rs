@@ -293,7 +293,7 @@ async fn many_workloads_share_their_queries() {
 
 #[rstest]
 #[case::only_values(r#""workload":"#, "--set app=limits.memory=256Mi")]
-#[case::with_a_policy(r#""policy":{"pause":"manual"},"workload":"#, "-f -")]
+#[case::with_a_policy(r#""policy":{"pause":"manual"},"workload":"#, "-f=-")]
 #[tokio::test(start_paused = true)]
 async fn the_way_on_keeps_all_that_stdin_has_said_about_each_workload(#[case] fields: &str, #[case] source: &str) {
     let world = World::new().behavior(|pod| pod.memory_usage = 300 << 20);

@@ -31,8 +31,6 @@ async fn an_analysis_stops_a_limit_that_kills_a_child_process() {
     let dropped = ["container_memory_working_set_bytes", "http_server_request_duration_seconds_count"];
     journey.sandbox.prometheus(|prometheus| prometheus.dropped = dropped.map(str::to_owned).into());
     journey.kapr(&format!("rollout {change} --yes"), 7).await;
-    journey.apply("A second Prometheus appears.", &PROMETHEUS_SERVICE.replace("monitoring", "other")).await;
-    journey.kapr(&format!("rollout {change} --yes"), 7).await;
 
     assert_eq!(journey.pods("web", MEMORY_LIMIT), ["128Mi"; 3]);
     assert_snapshot!(journey.transcript());

@@ -37,7 +37,7 @@ pub(crate) struct ContainerMetrics {
 pub enum NoUsage {
     NotInstalled,
     Forbidden,
-    Silent,
+    Silent(std::time::Duration),
     Failed(String),
     NoSamples,
 }
@@ -189,7 +189,7 @@ impl fmt::Display for NoUsage {
         match self {
             Self::NotInstalled => f.write_str("the cluster has no metrics API (metrics-server)"),
             Self::Forbidden => f.write_str("you may not list pods.metrics.k8s.io"),
-            Self::Silent => f.write_str("the metrics API has not answered within 2s"),
+            Self::Silent(limit) => write!(f, "the metrics API has not answered within {}s", limit.as_secs()),
             Self::Failed(reason) => write!(f, "the metrics API has failed: {reason}"),
             Self::NoSamples => f.write_str("the metrics API has no sample of these pods"),
         }

@@ -3,8 +3,6 @@
 //! When the pause ends, it waits for a sample of the metrics API from after the resize. Pods at their new limit fail the
 //! step. One sample is too little to deny the values, and without any the run goes on.
 
-use jiff::Timestamp;
-
 use super::analysis::{at_target_since, selected_pods};
 use super::reconciler::{PendingOutput, Rollout};
 use crate::core::analysis::cpu_limit::Throttling;
@@ -14,14 +12,8 @@ use crate::core::model::resources::quantity::Millicores;
 use crate::core::model::resources::{ResourceKey, Setting};
 use crate::core::record::journal::RecordedPod;
 use crate::core::record::run::cause::Cause;
+use crate::core::rollout::effect::CpuQuery;
 use crate::core::rollout::observation::Observation;
-
-/// The request for the samples of a run's pods.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CpuQuery {
-    /// Each name with the time at which that pod got its limit.
-    pub pods: Vec<(Box<str>, Timestamp)>,
-}
 
 /// Kept in memory only.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@
 mod adopt;
 mod analysis;
 mod analyzed_steps;
-pub mod cpu_guard;
+mod cpu_guard;
 mod current_wait;
 mod early_check;
 mod figures;

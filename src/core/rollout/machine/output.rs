@@ -9,9 +9,9 @@ use crate::core::record::journal::Entry;
 use crate::core::record::persist::PersistRequest;
 use crate::core::record::startup::trial;
 use crate::core::rollout::adopt;
+use crate::core::rollout::effect::CpuQuery;
 use crate::core::rollout::effect::{Effect, HazardQuery, Resize};
 use crate::core::rollout::event::Event;
-use crate::core::rollout::machine::cpu_guard::CpuQuery;
 use jiff::Timestamp;
 
 /// The output accumulated during a reconcile.

@@ -2,7 +2,7 @@
 //! while a record write is pending. No effect runs unless its entry was written.
 
 use crate::core::model::pod::current_usage::CurrentUsage;
-use crate::core::rollout::machine::cpu_guard::CpuQuery;
+use crate::core::rollout::effect::CpuQuery;
 use crate::engine::cpu_limit;
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use rstest::rstest;
 use super::{assert_contains, roll_out, unwrapped, web};
 
 #[tokio::test(start_paused = true)]
-async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
+async fn auto_refuses_before_any_change_unless_a_server_has_usable_metrics() {
     let shop = web(3).prometheus().behavior(|pods| pods.request_rate = 500).file("token", "hunter2").start().await;
     // The samples must cover the lookback.
     shop.settle().await;
@@ -21,9 +21,6 @@ async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
     let dropped = ["container_memory_working_set_bytes", "http_server_request_duration_seconds_count"];
     shop.sandbox.prometheus(|prometheus| prometheus.dropped = dropped.map(str::to_owned).into());
     assert_contains(&roll_out(&shop, auto).await.exits_with(7).stderr, &["no usable metrics"]);
-
-    shop.sandbox.apply_yaml(&PROMETHEUS_SERVICE.replace("monitoring", "other")).await.unwrap();
-    roll_out(&shop, auto).await.fails_with(7, &["2 servers have series", candidate, "other/prometheus:web"]);
     shop.assert_untouched();
 }
 

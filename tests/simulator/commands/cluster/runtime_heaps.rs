@@ -8,7 +8,6 @@ use crate::world::World;
 
 const PLAN: &str = "plan deploy/web --requests memory=32Mi";
 const TOO_LOW: &str = "--requests memory=32Mi --limits memory=64Mi";
-const NO_ANALYSIS_NOTE: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 
 #[tokio::test(start_paused = true)]
 async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
@@ -43,7 +42,7 @@ async fn a_raised_limit_does_not_grow_the_heap() {
     let want = "container app: Node.js will not use the higher limit: the heap stays at 64Mi \
                 (--max-old-space-size); to let it grow, first adopt the limit, and then deploy \
                 --max-old-space-size=128 in the container's command";
-    assert_eq!(plan["notes"], json!([want, NO_ANALYSIS_NOTE]));
+    assert_eq!(plan["notes"], json!([want]));
     shop.assert_untouched();
 }
 
@@ -62,9 +61,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let plan = format!("{PLAN} --limits memory=126Mi");
     let unknown = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap \
                    of the JVM fits limits.memory 126Mi";
-    let untested =
-        "startup was not tested with the new limit; --verify-startup checks that a new pod can start with it";
-    assert_eq!(document(&shop, &plan).await["notes"], json!([unknown, untested, NO_ANALYSIS_NOTE]));
+    assert_eq!(document(&shop, &plan).await["notes"], json!([unknown]));
 
     shop.sandbox.deny(vec![DenyRule::new("get", "", "configmaps", "")]);
     let output = shop.kapr(&plan).await.succeeds();

@@ -24,7 +24,7 @@ async fn unsafe_modes_are_refused_before_any_write() {
 #[tokio::test(start_paused = true)]
 async fn a_requested_check_is_never_skipped_silently() {
     let shop = web(2).start().await;
-    shop.kapr("rollout deploy/web --limits memory=100Mi --steps=1,100% --pause=10m --timeout=5s -y")
+    shop.kapr("rollout deploy/web --limits memory=100Mi --steps=1,100% --pause=10m --timeout=5s --verify=false -y")
         .await
         .exits_with(5);
     roll_out(&shop, VERIFIED).await.fails_with(7, &["was started without --verify-startup", "kapr rollback"]);

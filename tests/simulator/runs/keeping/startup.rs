@@ -140,7 +140,7 @@ async fn adopt_checks_an_earlier_run(
     #[values("none", "adopt")] persist: &str,
 ) {
     let shop = world().start().await;
-    let unchecked = roll_out(&shop, &format!("{values} --persist {persist}")).await;
+    let unchecked = roll_out(&shop, &format!("{values} --verify=false --persist {persist}")).await;
     assert_eq!(unchecked["checks"]["startup"], "notChecked");
     assert_eq!(unchecked["startupUntested"], true);
 
@@ -162,7 +162,7 @@ async fn an_inconclusive_adopt_keeps_the_run_validated() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_manifest() {
     let shop = world().start().await;
-    roll_out(&shop, TOO_LOW).await;
+    roll_out(&shop, &format!("{TOO_LOW} --verify=false")).await;
     let adopt = hold(&shop, "--verify-startup=replace").await;
     shop.patch_object("deployments/web", &container_patch(json!({"resources": resources("limits.memory=80Mi")}))).await;
 
@@ -236,7 +236,7 @@ async fn killed_before_and_after_every_write(
 #[tokio::test(start_paused = true)]
 async fn status_reports_replacements_that_crash() {
     let shop = world().start().await;
-    roll_out(&shop, &format!("{TOO_LOW} --persist adopt")).await;
+    roll_out(&shop, &format!("{TOO_LOW} --verify=false --persist adopt")).await;
     scale(&shop, 3).await;
     shop.until("the new pod is killed", has_oom_kill).await;
 

@@ -40,7 +40,7 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
     let shop = restarting_pods(3).start().await;
     shop.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
     let fewest_ready = track_fewest_ready(&shop);
-    let line = rollout_with("--limits memory=100Mi --steps 100% --min-ready 30s --resize-timeout 12s");
+    let line = rollout_with("--limits memory=100Mi --steps 100% --min-ready 30s --resize-timeout 12s --verify=false");
 
     shop.kapr(&line).await.exits_with(3);
 
@@ -56,7 +56,8 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
     let shop = restarting_pods(3).object(budget(json!({"maxUnavailable": 1}))).start().await;
     shop.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
 
-    let output = shop.kapr(&rollout_with("--limits memory=100Mi --resize-timeout 15s")).await.exits_with(3);
+    let output =
+        shop.kapr(&rollout_with("--limits memory=100Mi --resize-timeout 15s --verify=false")).await.exits_with(3);
 
     shop.assert_all_at("web", OLD_LIMIT);
     let restored = output.events_of("Pod").into_iter().find(|event| event["state"] == "Restored").unwrap();
