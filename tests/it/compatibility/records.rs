@@ -1,5 +1,5 @@
-//! Reads records of formats 1 to 4, as the binary of commit `b6f6671` wrote them. Each fixture holds the decompressed
-//! values of one ConfigMap.
+//! Reads records of formats 1 to 4, as the binary of commit `b6f6671` wrote them, and one of format 15. Each fixture
+//! holds the decompressed values of one ConfigMap.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +30,7 @@ pub(super) fn read(text: &str) -> Record {
 #[case(2, &["Aborted"], 0)]
 #[case(3, &["RolledBack"], 0)]
 #[case(4, &["ValidatedWithoutPersistence"], 0)]
+#[case(15, &["ValidatedWithoutPersistence"], 0)]
 fn a_stored_record_is_read_completely(#[case] format: u32, #[case] outcomes: &[&str], #[case] denied: usize) {
     let text = std::fs::read_to_string(format!("tests/fixtures/records/format-{format}.json")).unwrap();
     let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&text).unwrap();
