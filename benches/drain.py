@@ -1,4 +1,4 @@
-"""Empties a simulated node with `kubectl drain` and with `evict --surge`. Run it with `benches/run drain`.
+"""Empties a simulated node with `kubectl drain` and with `evict`. Run it with `benches/run drain`.
 
 A simulated pod is ready at once, so a scheduling gate stands for its startup.
 """
@@ -105,7 +105,7 @@ def compare(watch: PodWatch) -> None:
 
     commands = {
         "kubectl drain": ["kubectl", "drain"],
-        "evict --surge": [os.environ["KAPR_BENCH_BINARY"], "evict", "--surge", "--yes", "--node"],
+        "evict": [os.environ["KAPR_BENCH_BINARY"], "evict", "--yes", "--node"],
     }
     for label, command in list(commands.items()) * ROUNDS:
         kubectl("uncordon", empty)

@@ -32,8 +32,8 @@ use crate::render::respond::reporter;
 /// Watches the Evictions (lifecycle.k8s.io) of pods that list this responder in `spec.evictionResponders`. When the
 /// responder becomes active, the command runs with `$KAPR_POD_NAMESPACE`, `$KAPR_POD_NAME`, `$KAPR_POD_UID`,
 /// `$KAPR_POD_NODE` and other variables set (docs/guides/responder.md). Each line on stdout becomes the responder's status
-/// message; `expected: 10m` sets the expected completion time. Exit code 0 completes, 75 retries later, and any other
-/// code declines. After the command completes or declines, the next responder becomes active. The command is stopped if
+/// message; `expected: 10m` sets the expected completion time. With exit code 0, the next responder becomes active.
+/// With any other, the pod stays and the command is retried; 75 says that this is no failure. The command is stopped if
 /// the eviction is withdrawn.
 #[derive(Args, Clone, Debug)]
 #[command(group = clap::ArgGroup::new("work").required(true), after_help = crate::cli::args::examples::RESPOND)]

@@ -14,7 +14,6 @@ use super::group::ProcessGroup;
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
 use crate::core::eviction::respond::task::HookOutcome;
-use crate::core::record::stored_text::responders::failure_report;
 use crate::program;
 
 /// `EX_TEMPFAIL` from sysexits.h.
@@ -43,10 +42,7 @@ impl Hook for Command {
     ) -> HookResult {
         let Started { mut child, group, _kubeconfig_file } = match self.start(input) {
             Ok(started) => started,
-            Err(error) => {
-                let message = format!("the command could not be started: {error}");
-                return HookResult { outcome: HookOutcome::Retry, message };
-            }
+            Err(error) => return HookResult::of_error("a command that cannot be started", error, &output),
         };
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
         // Only stdout is reported to the cluster; stderr is `local_only`.
@@ -60,12 +56,11 @@ impl Hook for Command {
             group.stop(GRACE_PERIOD).await;
             std::future::pending::<()>().await;
         });
-        // `Some` once both streams have ended, with the last line on stderr if there was one.
-        let mut read_result = None;
+        let mut is_read = false;
         let status = loop {
             tokio::select! {
                 status = child.wait() => break status,
-                (_, last_stderr) = &mut reading, if read_result.is_none() => read_result = Some(last_stderr),
+                _ = &mut reading, if !is_read => is_read = true,
                 () = &mut stopping => {}
             }
         };
@@ -73,15 +68,15 @@ impl Hook for Command {
         let remaining_grace = stopped_at.get().map_or(Duration::ZERO, |at| GRACE_PERIOD.saturating_sub(at.elapsed()));
         let group_exited = tokio::time::timeout(remaining_grace, group.wait_empty());
         let read_output = async {
-            if let Some(last_stderr) = read_result {
-                return last_stderr;
+            if !is_read {
+                let _ = tokio::time::timeout(remaining_grace.max(OUTPUT_DRAIN_TIMEOUT), reading).await;
             }
-            let (_, last_stderr) =
-                tokio::time::timeout(remaining_grace.max(OUTPUT_DRAIN_TIMEOUT), reading).await.ok()?;
-            last_stderr
         };
-        let (_, last_stderr) = tokio::join!(group_exited, read_output);
-        hook_result(status, &group, last_stderr)
+        let _ = tokio::join!(group_exited, read_output);
+        status.map_or_else(
+            |error| HookResult::of_error("an unknown exit code", error, &output),
+            |exit| hook_result(exit, &group),
+        )
     }
 }
 
@@ -106,37 +101,35 @@ impl Command {
     }
 }
 
-/// Maps the exit status to a result. `last_stderr` is the last line on stderr.
-fn hook_result(status: std::io::Result<ExitStatus>, group: &ProcessGroup, last_stderr: Option<String>) -> HookResult {
-    let (outcome, summary) = match status {
-        Ok(status) if group.was_killed(status) => (HookOutcome::Retry, format!("the command was killed: {status}")),
-        Ok(status) if status.success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
-        Ok(status) if status.code() == Some(EX_TEMPFAIL) => (HookOutcome::Retry, "temporary failure".to_owned()),
-        Ok(status) => (HookOutcome::Declined, failure_report(status)),
-        Err(error) => (HookOutcome::Retry, format!("cannot get the command's exit status: {error}")),
+fn hook_result(exit: ExitStatus, group: &ProcessGroup) -> HookResult {
+    if group.was_killed(exit) {
+        return HookResult { outcome: HookOutcome::Failed, status: exit.to_string() };
+    }
+
+    let outcome = match exit.code() {
+        Some(0) => return HookResult::DONE,
+        Some(EX_TEMPFAIL) => HookOutcome::Retry,
+        Some(_) | None => HookOutcome::Failed,
     };
-    let message = last_stderr.map_or(summary.clone(), |last_stderr| format!("{summary}: {last_stderr}"));
-    HookResult { outcome, message }
+    HookResult { outcome, status: format!("exit code {}", exit.code().unwrap_or_default()) }
 }
 
-/// Forwards a stream's lines and returns the last one.
 async fn forward_lines(
     stream: Option<impl AsyncRead + Unpin>,
     local_only: bool,
     output: &mpsc::UnboundedSender<HookLine>,
-) -> Option<String> {
-    let mut stream = stream?;
-    let (mut lines, mut buffer, mut last) = (Lines::default(), [0; 4096], None);
+) {
+    let Some(mut stream) = stream else { return };
+    let (mut lines, mut buffer) = (Lines::default(), [0; 4096]);
     loop {
         let count = stream.read(&mut buffer).await.unwrap_or(0);
         let complete_lines =
             if count == 0 { lines.flush().into_iter().collect() } else { lines.push(&buffer[..count]) };
         for text in complete_lines {
-            last = Some(text.clone());
             let _ = output.send(HookLine { text, local_only });
         }
         if count == 0 {
-            return last;
+            return;
         }
     }
 }

@@ -6,7 +6,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
 use crate::core::eviction::respond::task::HookOutcome;
-use crate::core::record::stored_text::responders::failure_report;
 use crate::http_client;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,28 +37,26 @@ impl Endpoint {
     }
 
     async fn post(&self, input: &HookInput, output: &mpsc::UnboundedSender<HookLine>) -> HookResult {
-        let retry = |message: String| HookResult { outcome: HookOutcome::Retry, message };
         let mut response = match self.client.post(self.url.clone()).json(&input.json()).send().await {
             Ok(response) => response,
-            Err(error) => return retry(format!("request failed: {}", error.without_url())),
+            Err(error) => return HookResult::of_error("no response", error.without_url(), output),
         };
         let status = response.status();
-        let (mut lines, mut last_line) = (Lines::default(), None);
+        let mut lines = Lines::default();
         loop {
             let (complete_lines, is_end) = match response.chunk().await {
                 Ok(Some(bytes)) => (lines.push(&bytes), false),
                 Ok(None) => (lines.flush().into_iter().collect(), true),
-                Err(error) => return retry(format!("the response was interrupted: {}", error.without_url())),
+                Err(error) => return HookResult::of_error("an interrupted response", error.without_url(), output),
             };
             for text in complete_lines {
-                last_line = Some(text.clone());
                 let _ = output.send(HookLine { text, local_only: !status.is_success() });
             }
             if is_end {
                 break;
             }
         }
-        hook_result(status, last_line)
+        hook_result(status)
     }
 }
 
@@ -73,7 +70,7 @@ impl Hook for Endpoint {
         tokio::select! {
             result = self.post(input, &output) => result,
             // Closing the connection tells the server to stop.
-            _ = stop => HookResult { outcome: HookOutcome::Retry, message: "stopped".to_owned() },
+            _ = stop => HookResult { outcome: HookOutcome::Retry, status: "stopped".to_owned() },
         }
     }
 }
@@ -89,14 +86,11 @@ fn follow_as_post(attempt: redirect::Attempt<'_>) -> redirect::Action {
     }
 }
 
-/// Maps the response status to a result.
-fn hook_result(status: StatusCode, last_line: Option<String>) -> HookResult {
-    let (outcome, summary) = match status {
-        status if status.is_success() => return HookResult { outcome: HookOutcome::Done, message: String::new() },
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => {
-            (HookOutcome::Retry, format!("temporary failure ({status})"))
-        }
-        status => (HookOutcome::Declined, failure_report(status)),
+fn hook_result(status: StatusCode) -> HookResult {
+    let outcome = match status {
+        _ if status.is_success() => return HookResult::DONE,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => HookOutcome::Retry,
+        _ => HookOutcome::Failed,
     };
-    HookResult { outcome, message: last_line.map_or(summary.clone(), |last_line| format!("{summary}: {last_line}")) }
+    HookResult { outcome, status: format!("status {status}") }
 }

@@ -8,6 +8,8 @@ mod http;
 mod kubeconfig;
 mod lines;
 
+use std::fmt;
+
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
@@ -36,11 +38,22 @@ pub struct HookLine {
     pub local_only: bool,
 }
 
-/// The outcome of a hook run, with the reason for a failure.
+/// The outcome of a hook run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HookResult {
     pub outcome: HookOutcome,
-    pub message: String,
+    /// How a run that is not done has ended, such as `exit code 1`. The cluster gets it, so it quotes nothing.
+    pub status: String,
+}
+
+impl HookResult {
+    pub const DONE: Self = Self { outcome: HookOutcome::Done, status: String::new() };
+
+    /// The details of the `error` stay in the local log.
+    fn of_error(status: &str, error: impl fmt::Display, output: &mpsc::UnboundedSender<HookLine>) -> Self {
+        let _ = output.send(HookLine { text: error.to_string(), local_only: true });
+        Self { outcome: HookOutcome::Failed, status: status.to_owned() }
+    }
 }
 
 /// The input of a hook run.

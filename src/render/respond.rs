@@ -67,7 +67,6 @@ fn task_message(event: &ResponderTaskEvent) -> String {
         ResponderTaskState::Working => "",
         ResponderTaskState::Retrying => "retrying",
         ResponderTaskState::Done => "done",
-        ResponderTaskState::Declined => "declined",
         ResponderTaskState::Stopped => "stopped",
     };
     // Omit the state if the message already starts with it.
@@ -77,10 +76,10 @@ fn task_message(event: &ResponderTaskEvent) -> String {
 }
 
 fn totals_message(totals: &ResponderTotals) -> String {
-    let ResponderTotals { done, declined, stopped, unfinished, .. } = totals;
+    let ResponderTotals { done, stopped, unfinished, .. } = totals;
     let unfinished = match unfinished.as_slice() {
         [] => String::new(),
         pods => format!("; still active for: {}", text::list(pods.iter().map(String::as_str), MAX_NAMES)),
     };
-    format!("{done} done, {declined} declined, {stopped} stopped{unfinished}")
+    format!("{done} done, {stopped} stopped{unfinished}")
 }

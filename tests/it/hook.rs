@@ -83,13 +83,15 @@ async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
 #[cfg(unix)]
 #[rstest]
 #[case("true", HookOutcome::Done, "")]
-#[case("exit 75", HookOutcome::Retry, "temporary failure")]
-#[case("kill -9 $$", HookOutcome::Retry, "the command was killed: signal: 9 (SIGKILL)")]
-#[case("echo too big >&2; exit 3", HookOutcome::Declined, "declined with exit status: 3: too big")]
+#[case("exit 75", HookOutcome::Retry, "exit code 75")]
+#[case("kill -9 $$", HookOutcome::Failed, "signal: 9 (SIGKILL)")]
+#[case("echo a secret >&2; exit 3", HookOutcome::Failed, "exit code 3")]
+#[case("misspelled-command", HookOutcome::Failed, "exit code 127")]
+#[case("misspelled-command || true", HookOutcome::Done, "")]
 #[tokio::test]
 async fn exit_codes(#[case] script: &str, #[case] outcome: HookOutcome, #[case] message: &str) {
     let (result, _) = run(&Command { line: script.to_owned(), kubeconfig: None }).await;
-    assert_eq!(result, HookResult { outcome, message: message.to_owned() });
+    assert_eq!(result, HookResult { outcome, status: message.to_owned() });
 }
 
 #[cfg(unix)]
@@ -124,8 +126,8 @@ async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
 
 #[rstest]
 #[case(200, "half\nwhole", HookOutcome::Done, "")]
-#[case(503, "busy", HookOutcome::Retry, "temporary failure (503 Service Unavailable): busy")]
-#[case(409, "too big", HookOutcome::Declined, "declined with 409 Conflict: too big")]
+#[case(503, "busy", HookOutcome::Retry, "status 503 Service Unavailable")]
+#[case(409, "a secret", HookOutcome::Failed, "status 409 Conflict")]
 #[tokio::test]
 async fn http_status_codes(
     #[case] status: u16,
@@ -140,12 +142,12 @@ async fn http_status_codes(
     let response = ResponseTemplate::new(status).set_body_string(body);
     Mock::given(method("POST")).and(body_partial_json(pod)).respond_with(response).mount(&server).await;
     let (result, lines) = run(&Endpoint::new(&server.uri()).unwrap()).await;
-    assert_eq!(result, HookResult { outcome, message: message.to_owned() });
+    assert_eq!(result, HookResult { outcome, status: message.to_owned() });
     assert_eq!(lines.len(), body.lines().count());
 }
 
 #[rstest]
-#[case::becomes_a_get(302, HookOutcome::Declined)]
+#[case::becomes_a_get(302, HookOutcome::Failed)]
 #[case::repeats_the_post(307, HookOutcome::Done)]
 #[tokio::test]
 async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outcome: HookOutcome) {
@@ -162,7 +164,7 @@ async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outc
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
     kapr::crypto::install();
     let (result, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
-    assert_eq!(result.outcome, HookOutcome::Retry);
+    assert_eq!(result.outcome, HookOutcome::Failed);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());
 }
 

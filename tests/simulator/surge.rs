@@ -240,7 +240,7 @@ async fn a_pod_is_put_back_at_the_progress_deadline() {
     for node in ["node-1", "node-2"] {
         shop.patch(&format!("/api/v1/nodes/{node}"), json!({"unschedulable": true})).await;
     }
-    let output = shop.run(EVICT, 7).await;
+    let output = shop.run(&format!("{EVICT} --force"), 7).await;
     for part in ["progress deadline of 120s: cannot schedule", "it was put back", "another pod of its Deployment"] {
         assert!(output.contains(part), "{output}");
     }
@@ -314,14 +314,14 @@ fn with_strategy(strategy: Value) -> Value {
 #[case(object("policy/v1", "PodDisruptionBudget", &json!({"minAvailable": 1,
     "selector": {"matchExpressions": [{"key": "pod-template-hash", "operator": "Exists"}]}})), "selects it by")]
 #[tokio::test(start_paused = true)]
-async fn an_unsafe_move_is_neither_suggested_nor_begun(#[case] obstacle: Value, #[case] reason: &str) {
+async fn an_unsafe_move_is_neither_planned_nor_begun(#[case] obstacle: Value, #[case] reason: &str) {
     let shop = Shop::new(Version::V1_38, &[deployment(1)]).await;
-    let suggests = async || shop.run("evict deployment/web --dry-run client", 0).await.contains("--surge");
-    assert!(suggests().await);
+    let surges = async || shop.run("evict deployment/web --dry-run client", 0).await.contains("replaced first");
+    assert!(surges().await);
 
     shop.sandbox.apply(obstacle).await.unwrap();
     shop.sandbox.clear_requests();
-    assert!(!suggests().await);
+    assert!(!surges().await);
     assert!(shop.run(EVICT, 7).await.contains(reason));
     assert_eq!(shop.sandbox.requests().iter().filter(|request| request.is_write()).count(), 0);
 }
@@ -463,7 +463,7 @@ async fn a_scale_down_to_zero_leaves_no_pod() {
 #[tokio::test(start_paused = true)]
 async fn every_named_node_counts(#[values("node-1 --node node-2", "node-2,node-1,node-2")] nodes: &str) {
     let shop = Shop::new(Version::V1_38, &[deployment(4)]).await;
-    let output = shop.run(&format!("evict --node {nodes} --surge --dry-run client"), 0).await;
+    let output = shop.run(&format!("evict --node {nodes} --surge --force --dry-run client"), 0).await;
     assert_eq!(
         (output.matches("replaced first").count(), output.matches("is schedulable").count()),
         (4, 2),
@@ -481,7 +481,7 @@ async fn a_surge_needs_no_permission_to_delete_pods() {
 
 #[rstest]
 #[case::last_ready_pod(1, 7)]
-#[case::one_of_two(2, 0)]
+#[case::one_of_two(2, 8)]
 #[tokio::test(start_paused = true)]
 async fn without_a_node_a_preferred_surge_causes_no_downtime(#[case] replicas: usize, #[case] code: u8) {
     let shop = Shop::new(Version::V1_38, &[deployment(replicas)]).await;
@@ -490,5 +490,9 @@ async fn without_a_node_a_preferred_surge_causes_no_downtime(#[case] replicas: u
     }
     let evict = format!("evict pod/{} -n shop", shop.original_pods[0]);
     let output = shop.run(&format!("{evict} --surge=preferred --yes"), code).await;
-    assert_eq!(output.contains(&format!("which may cause downtime: kubectl kapr {evict}\n")), code != 0, "{output}");
+    assert_eq!(
+        output.contains(&format!("which may cause downtime: kubectl kapr {evict} --surge=false\n")),
+        code == 7,
+        "{output}"
+    );
 }

@@ -105,7 +105,7 @@ pub(crate) const EVICT: &str = "Examples:
   kubectl kapr evict pod/web-1 pod/web-2 -n shop
 
   # Empty a cordoned node, and start each replacement first
-  kubectl kapr evict --node node-7 --surge=preferred
+  kubectl kapr evict --node node-7
 
   # Show the responders and blockers without evicting anything
   kubectl kapr evict deployment/web --dry-run=server

@@ -6,7 +6,6 @@ use tokio::task::JoinHandle;
 
 use super::signals;
 use super::streams::{say_not_read, stderr_columns, write_stderr, write_stderr_verbatim};
-use super::terminal::Terminal;
 use crate::cli::environment::{self, Stream};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
@@ -68,12 +67,4 @@ fn read_answer() -> std::io::Result<String> {
     // The buffer holds one byte, so that the answers to later prompts stay in the stream.
     BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
     Ok(answer.trim().to_ascii_lowercase())
-}
-
-/// For a command that has begun its work, and handles signals itself. Its live view is hidden meanwhile.
-pub(crate) async fn confirm_midway(prompt: Prompt, terminal: &Terminal) -> bool {
-    let _hidden = terminal.suspend();
-    write_stderr_verbatim(&format!("{}Continue? [y/N] ", prompt.render(stderr_columns())));
-    let answer = tokio::task::spawn_blocking(environment::inherit(read_answer)).await;
-    matches!(answer, Ok(Ok(answer)) if answer == "y" || answer == "yes")
 }

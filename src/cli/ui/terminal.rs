@@ -33,11 +33,6 @@ impl Terminal {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn suspend(&self) -> Suspension<'_> {
-        self.set_suspended(true);
-        Suspension(self)
-    }
-
     /// Suspends or resumes the live view.
     pub(crate) fn set_suspended(&self, is_suspended: bool) {
         let mut state = self.lock();
@@ -47,15 +42,6 @@ impl Terminal {
             state.drawn = false;
         }
         state.suspended = is_suspended;
-    }
-}
-
-/// Resumes the live view when it is dropped.
-pub(crate) struct Suspension<'a>(&'a Terminal);
-
-impl Drop for Suspension<'_> {
-    fn drop(&mut self) {
-        self.0.set_suspended(false);
     }
 }
 

@@ -47,7 +47,10 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     let responders = spec.eviction_responders.iter().flatten();
     let empty_dirs = spec.volumes.iter().flatten().filter(|volume| volume.empty_dir.is_some());
     let mut scheduled = conditions.iter().filter(|condition| &*condition.kind == "PodScheduled");
-    let unschedulable = scheduled.find(|condition| condition.reason.as_deref() == Some("Unschedulable"));
+    let is_nominated = status.is_some_and(|status| status.nominated_node_name.is_some());
+    let unschedulable =
+        scheduled.find(|condition| !is_nominated && condition.reason.as_deref() == Some("Unschedulable"));
+    let started_at = status.and_then(|status| status.start_time);
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     let ready = conditions.iter().find(|condition| &*condition.kind == "Ready" && &*condition.status == "True");
     let is_mirror = meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR));
@@ -83,7 +86,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         has_scheduling_group: spec.scheduling_group.is_some(),
         resources: container_resources(pod),
         boosted: meta.annotations.as_ref().map_or_default(boosted),
-        protections: meta.annotations.as_ref().map_or_default(protections),
+        protections: meta.annotations.as_ref().map_or_default(|annotations| protections(annotations, started_at)),
         created_at: meta.creation_timestamp.as_ref().map(|time| from_api(time.0)),
         owners: meta.owner_references.iter().flatten().map(|owner| json!(owner)).collect(),
         claims: claims.map(|claim| claim.claim_name.clone()).collect(),

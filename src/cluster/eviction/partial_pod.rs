@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::cluster::wire::partial_pod::{Container, Status};
-use crate::core::eviction::places::Constraints;
+use crate::core::eviction::places::{Constraints, HostPort};
 
 pub(crate) type Pod = Object<Spec, Status>;
 
@@ -33,8 +33,9 @@ impl Spec {
     pub(crate) fn constraints(&self) -> Constraints {
         let ports = self.containers.iter().flatten().flat_map(|container| container.ports.iter().flatten());
         let host_ports = ports.filter_map(|port| {
-            let number = port.host_port.filter(|number| *number > 0)?;
-            Some(format!("{number}/{}", port.protocol.as_deref().unwrap_or("TCP")))
+            let number = port.number.filter(|number| *number > 0)?;
+            let address = port.address.clone().filter(|address| !["", "0.0.0.0"].contains(&&**address));
+            Some(HostPort { port: format!("{number}/{}", port.protocol.as_deref().unwrap_or("TCP")), address })
         });
         Constraints {
             node_selector: self.node_selector.clone().unwrap_or_default(),

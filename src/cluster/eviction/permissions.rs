@@ -11,7 +11,7 @@ pub(crate) fn permissions_to_evict(mode: Mode) -> Vec<Permission> {
             && (permission.resource == "evictionrequests" || (permission.resource == "evictions" && is_read))
     };
     let evicts_pods = |permission: &Permission| permission.resource == "pods" && permission.subresource == "eviction";
-    let reads_pods = |permission: &Permission| permission.target() == "pods";
+    let reads_pods = |permission: &Permission| permission.target() == "pods" && permission.namespaced;
     let is_needed = |permission: &Permission| match mode {
         Mode::Request => reads_pods(permission) || is_for_requester(permission),
         // Permissions for workloads and PDBs are optional: they only add detail to the output.

@@ -1,5 +1,8 @@
 //! The nodes and volumes that decide where the replacement of a pod can run.
 
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
 use kube::Client;
 use kube::api::{GetParams, ListParams};
 use kube::core::Request;
@@ -7,8 +10,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cluster::json_api::send_json_opt;
+use crate::cluster::resources::node_autoscalers;
+use crate::cluster::resources::placements::is_sized_on_demand;
 use crate::cluster::wire::pods_api::Page;
-use crate::core::eviction::places::BoundVolume;
+use crate::core::base::json::text;
+use crate::core::eviction::places::{BoundVolume, find_node};
+use crate::core::preflight::capacity::node_autoscaler::NodeAutoscaler;
 
 /// One request. In a larger cluster, most pods find a place among these.
 const MAX_NODES: u32 = 500;
@@ -18,6 +25,7 @@ const MAX_NODES: u32 = 500;
 pub(crate) struct NodeList {
     pub nodes: Vec<Value>,
     pub is_complete: bool,
+    has_cluster_autoscaler: bool,
 }
 
 #[derive(Deserialize)]
@@ -41,15 +49,33 @@ impl PartialNode {
 }
 
 impl NodeList {
-    pub(crate) async fn read(client: &Client) -> Self {
+    pub(crate) async fn read(client: &Client, now: Timestamp) -> Self {
         let Ok(request) = Request::new("/api/v1/nodes").list(&ListParams::default().limit(MAX_NODES)) else {
             return Self::default();
         };
-        let Ok(page) = client.request::<Page<PartialNode>>(request).await else { return Self::default() };
+        let (page, by_status) =
+            tokio::join!(client.request::<Page<PartialNode>>(request), node_autoscalers::of_cluster(client, now));
+        let Ok(page) = page else { return Self { has_cluster_autoscaler: by_status.is_some(), ..Self::default() } };
+
+        let mut items = page.items.unwrap_or_default();
+        items.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+        let nodes = items.iter().map(PartialNode::to_json).collect::<Vec<_>>();
+        let mut detected = by_status.into_iter().chain(nodes.iter().filter_map(node_autoscalers::of_node));
         Self {
-            nodes: page.items.iter().flatten().map(PartialNode::to_json).collect(),
+            has_cluster_autoscaler: detected.any(|autoscaler| autoscaler == NodeAutoscaler::ClusterAutoscaler),
             is_complete: page.metadata.next.is_none_or(|token| token.is_empty()),
+            nodes,
         }
+    }
+
+    /// Karpenter and a serverless provider replace only their own nodes.
+    pub(crate) fn is_autoscaled(&self, node: Option<&str>) -> bool {
+        let node = node.and_then(|name| find_node(&self.nodes, name));
+        let is_managed = |node: &Value| {
+            let labels = BTreeMap::deserialize(&node["metadata"]["labels"]).unwrap_or_default();
+            is_sized_on_demand(text(&node["metadata"]["name"]), &labels)
+        };
+        self.has_cluster_autoscaler || node.is_some_and(is_managed)
     }
 }
 

@@ -192,9 +192,7 @@ const ANALYZE: &[PermissionRule] = &[
     required("pods/portforward", &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
-const FIND_PLACE: &str = "warn that no node accepts a replacement";
-
-const SUGGEST_SURGE: &str = "check whether --surge would avoid a downtime";
+const FIND_PLACE: &str = "keep a pod whose replacement no node accepts";
 
 const EVICT: &[PermissionRule] = &[
     required("pods", READ, "watch evicted pods terminate"),
@@ -216,10 +214,8 @@ const EVICT: &[PermissionRule] = &[
     optional("persistentvolumeclaims", &["get"], FIND_PLACE),
     optional("persistentvolumes", &["get"], FIND_PLACE).cluster_wide(),
     optional("nodes", LIST, FIND_PLACE).cluster_wide(),
-    optional("services", LIST, SUGGEST_SURGE),
-    optional("networkpolicies.networking.k8s.io", LIST, SUGGEST_SURGE),
-    optional("daemonsets.apps", LIST, SUGGEST_SURGE),
-    optional("replicationcontrollers", LIST, SUGGEST_SURGE),
+    optional("configmaps", &["get"], "detect the cluster autoscaler").only("cluster-autoscaler-status"),
+    optional("pods", LIST, "warn that the replacements do not fit on the nodes").cluster_wide(),
     optional(
         "evictionrequests.lifecycle.k8s.io",
         &["get", "list", "watch", "create", "patch", "delete"],

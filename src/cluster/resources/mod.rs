@@ -17,7 +17,7 @@ pub(crate) mod operators;
 pub(crate) mod other_pods;
 pub(crate) mod owners;
 pub(crate) mod pdbs;
-mod placements;
+pub(crate) mod placements;
 pub(crate) mod pod_config;
 pub(crate) mod pod_metrics;
 pub(crate) mod preemptions;

@@ -96,7 +96,7 @@ fn pool_node(PartialNode { metadata, spec, status }: &PartialNode) -> Option<Poo
     let pods = Millicores::parse(status.allocatable["pods"].as_str()?).ok()?.get() / 1000;
     let labels = &metadata.labels;
     let label = POOL_LABELS.iter().find_map(|label| labels.get(*label)).map(String::as_str);
-    let serverless = serverless_product(metadata);
+    let serverless = serverless_product(&metadata.name, labels);
     let taints = spec.taints.iter().flatten().filter(|taint| is_lasting(taint));
 
     Some(PoolNode {
@@ -105,12 +105,16 @@ fn pool_node(PartialNode { metadata, spec, status }: &PartialNode) -> Option<Poo
         allocatable: Load::of(amounts, pods),
         taints: taints.map(taint_text).collect(),
         is_control_plane: CONTROL_PLANE_LABELS.iter().any(|label| labels.contains_key(*label)),
-        is_sized_on_demand: serverless.is_some() || KARPENTER_LABELS.iter().any(|label| labels.contains_key(*label)),
+        is_sized_on_demand: is_sized_on_demand(&metadata.name, labels),
     })
 }
 
+pub(crate) fn is_sized_on_demand(name: &str, labels: &BTreeMap<String, String>) -> bool {
+    serverless_product(name, labels).is_some() || KARPENTER_LABELS.iter().any(|label| labels.contains_key(*label))
+}
+
 /// Set for a node whose pods are billed by their requests.
-fn serverless_product(NodeMeta { name, labels }: &NodeMeta) -> Option<&'static str> {
+fn serverless_product(name: &str, labels: &BTreeMap<String, String>) -> Option<&'static str> {
     if labels.get("eks.amazonaws.com/compute-type").is_some_and(|kind| kind == "fargate") {
         return Some("Fargate");
     }

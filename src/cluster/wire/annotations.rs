@@ -4,8 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use jiff::{SignedDuration, Timestamp};
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+
+use crate::core::eviction::danger::Protection;
+
+const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 /// Marks the mirror pod of a static pod.
 pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
@@ -51,14 +56,21 @@ pub(crate) fn boosted(annotations: &BTreeMap<String, String>) -> Vec<Box<str>> {
     names
 }
 
-/// The annotations that ask node autoscalers not to evict the pod, as `KEY=VALUE`. The eviction API ignores them.
-pub(crate) fn protections(annotations: &BTreeMap<String, String>) -> Vec<String> {
-    let protecting = annotations.iter().filter(|(key, value)| match key.as_str() {
-        "cluster-autoscaler.kubernetes.io/safe-to-evict" => *value == "false",
-        "karpenter.sh/do-not-disrupt" => *value != "false",
-        _ => false,
-    });
-    protecting.map(|(key, value)| format!("{key}={value}")).collect()
+/// The annotations that ask node autoscalers not to evict the pod. The eviction API ignores them.
+pub(crate) fn protections(annotations: &BTreeMap<String, String>, started_at: Option<Timestamp>) -> Vec<Protection> {
+    let protection = |(key, value): (&String, &String)| {
+        let until = match (key.as_str(), value.as_str()) {
+            ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false") | (DO_NOT_DISRUPT, "true") => None,
+            // Karpenter counts a duration from the pod's start, and ignores any other value.
+            (DO_NOT_DISRUPT, text) => {
+                let duration = text.parse::<SignedDuration>().ok().filter(SignedDuration::is_positive)?;
+                started_at.and_then(|at| at.checked_add(duration).ok())
+            }
+            _ => return None,
+        };
+        Some(Protection { annotation: format!("{key}={value}"), until })
+    };
+    annotations.iter().filter_map(protection).collect()
 }
 
 impl<'de> Deserialize<'de> for Annotations {
@@ -99,6 +111,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[rstest]
+    #[case("true", Some(i64::MAX))]
+    #[case("1h30m", Some(5400))]
+    #[case("false", None)]
+    #[case("yes", None)]
+    #[case("0s", None)]
+    fn karpenter_is_kept_away_for_good_or_for_a_time(#[case] value: &str, #[case] until: Option<i64>) {
+        let found = protections(&[(DO_NOT_DISRUPT.to_owned(), value.to_owned())].into(), Some(Timestamp::UNIX_EPOCH));
+        assert_eq!(found.first().map(|protection| protection.until.map_or(i64::MAX, Timestamp::as_second)), until);
+    }
 
     #[rstest]
     #[case::no_boost("app", json!("x"), &[])]

@@ -130,9 +130,11 @@ pub(crate) struct Container {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(crate) struct Port {
-    pub host_port: Option<i32>,
+    #[serde(rename = "hostPort")]
+    pub number: Option<i32>,
+    #[serde(rename = "hostIP")]
+    pub address: Option<Box<str>>,
     pub protocol: Option<Box<str>>,
 }
 
@@ -166,6 +168,8 @@ pub(crate) struct Status {
     pub message: Option<Box<str>>,
     pub observed_generation: Option<i64>,
     pub qos_class: Option<Box<str>>,
+    /// Set while the scheduler preempts other pods for it.
+    pub nominated_node_name: Option<IgnoredAny>,
     #[serde(default, deserialize_with = "time")]
     pub start_time: Option<Timestamp>,
     pub conditions: Option<Vec<Condition>>,

@@ -12,7 +12,6 @@ use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::assignments::KubeAssignments;
 use crate::commands::evict::{self, EvictArgs, ModeFlag};
 use crate::core::base::exit::Exit;
-use crate::core::eviction::respond::task::HookOutcome;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::CommandResult;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
@@ -69,7 +68,7 @@ impl Hook for ScriptedHook {
             let _ = output.send(HookLine { text: (*line).to_owned(), local_only: false });
             tokio::time::sleep(LINE_DELAY).await;
         }
-        HookResult { outcome: HookOutcome::Done, message: String::new() }
+        HookResult::DONE
     }
 }
 

@@ -9,13 +9,6 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
-/// The pods that no wait would unblock.
-pub(super) fn blocked_for_good(selected: &SelectedPods) -> impl Iterator<Item = &TargetPod> {
-    let blocked =
-        selected.with_verdicts().filter(|(_, verdict)| matches!(verdict.block, Some(BudgetBlock::AlwaysBlocks(_))));
-    blocked.map(|(pod, _)| pod)
-}
-
 /// Warnings for the pods that are blocked now.
 pub(super) fn warnings(selected: &SelectedPods, mode: Mode) -> Vec<String> {
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();

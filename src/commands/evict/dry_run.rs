@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::plan::{self, NamespacePlan};
+use super::plan::NamespacePlan;
 use crate::cli::args::rollout::DryRun;
 use crate::cli::session::{Session, show};
 use crate::cli::ui::progress;
@@ -18,6 +18,7 @@ use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
 use crate::core::eviction::requester::MIRROR_REFUSAL;
 use crate::core::eviction::verdict::Movement;
+use crate::core::model::suggestion::Hint;
 use crate::error::CommandResult;
 use crate::render::eviction::pod_name;
 use crate::render::term::table::{Column, Spare, Table};
@@ -48,6 +49,7 @@ pub(super) async fn print_plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
     plans: &[NamespacePlan],
+    warnings: &[Hint],
     dry_run: DryRun,
 ) -> CommandResult {
     let mut rows = Vec::new();
@@ -60,7 +62,7 @@ pub(super) async fn print_plan(
     }
 
     let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
-    let plan = || json!({"kind": "EvictionPlan", "warnings": plan::warnings(plans), "pods": pods()});
+    let plan = || json!({"kind": "EvictionPlan", "warnings": warnings, "pods": pods()});
     let text = |wide, width| {
         if rows.is_empty() {
             write_stderr("no pod to evict\n");

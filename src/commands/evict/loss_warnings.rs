@@ -1,17 +1,9 @@
-//! Warnings about losses from an eviction: `emptyDir` data, pods without a controller, downtime, and failed Jobs.
-//!
-//! The prompt names pods with `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"` or
-//! `karpenter.sh/do-not-disrupt`. Neither annotation stops the eviction.
-//!
-//! The warning about a failed Job cannot predict the Job's `podFailurePolicy` rules for exit codes.
+//! Warnings about losses that do not keep a pod: `emptyDir` data, downtime, and responders that do not run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::verdicts::FactReader;
-use crate::cli::session::Session;
-use crate::cluster::resources::jobs;
 use crate::cluster::resources::quotas::quotas;
-use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::selection::last_ready_pods;
 use crate::render::term::text;
@@ -20,16 +12,15 @@ use crate::render::term::text;
 pub(super) const MAX_NAMES: usize = 5;
 
 /// One warning per kind of loss.
-pub(super) async fn warnings(
-    session: &Session,
-    namespace: &str,
-    pods: &[TargetPod],
-    last_ready: &[&TargetPod],
-) -> Vec<String> {
+pub(super) fn warnings(pods: &[TargetPod], last_ready: &[&TargetPod]) -> Vec<String> {
     let (mirrors, running): (Vec<_>, Vec<_>) =
         pods.iter().filter(|pod| pod.terminated.is_none()).partition(|pod| pod.is_mirror);
-    let mut out = empty_dir_and_bare_pod_warnings(&running);
-    out.extend(protection_warnings(&running));
+    let with_data = running.into_iter().filter(|pod| !pod.empty_dirs.is_empty()).collect::<Vec<_>>();
+
+    let mut out = Vec::new();
+    if !with_data.is_empty() {
+        out.push(format!("The data in emptyDir volumes is lost: {}.", format_pod_names(&with_data)));
+    }
     if !mirrors.is_empty() {
         out.push(format!("Static pods cannot be evicted: {}.", format_pod_names(&mirrors)));
     }
@@ -38,18 +29,6 @@ pub(super) async fn warnings(
             "Evicting a single replica, or all ready ones at once, causes downtime: {}.",
             text::list(last_ready.iter().map(|pod| &*pod.target.name), last_ready.len())
         ));
-    }
-    let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
-    for pod in running {
-        if let Some(job) = &pod.job {
-            pods_by_job.entry(job).or_default().push(pod);
-        }
-    }
-    for (name, pods) in pods_by_job {
-        match jobs::read(&session.connection.read, namespace, name).await {
-            Ok(job) => out.extend(job.and_then(|job| job_failure_warning(name, &job, &pods))),
-            Err(error) => out.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
-        }
     }
     out
 }
@@ -63,7 +42,9 @@ pub(super) async fn causing_downtime<'a>(
     if last_ready_pods(pods, pods, max_unavailable).is_empty() {
         return Vec::new();
     }
-    last_ready_pods(pods, reader.pods().await, max_unavailable)
+    // Without the list, no other pod is known to serve.
+    let all = reader.pods().await;
+    last_ready_pods(pods, if all.is_empty() { pods } else { all }, max_unavailable)
 }
 
 /// For pods that are to surge, and that are evicted if their replacement cannot be created.
@@ -88,40 +69,4 @@ pub(super) fn skipped_responders(pods: &[TargetPod]) -> Option<String> {
 
 pub(super) fn format_pod_names(pods: &[&TargetPod]) -> String {
     text::list(pods.iter().map(|pod| &*pod.target.name), MAX_NAMES)
-}
-
-fn empty_dir_and_bare_pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
-    let names_where = |predicate: fn(&TargetPod) -> bool| {
-        let matching = pods.iter().copied().filter(|pod| predicate(pod)).collect::<Vec<_>>();
-        (!matching.is_empty()).then(|| format_pod_names(&matching))
-    };
-    let empty_dir_warning = names_where(|pod| !pod.empty_dirs.is_empty())
-        .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let bare_pod_warning = names_where(TargetPod::is_bare)
-        .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
-    empty_dir_warning.into_iter().chain(bare_pod_warning).collect()
-}
-
-fn protection_warnings(pods: &[&TargetPod]) -> Vec<String> {
-    let annotations = pods.iter().flat_map(|pod| &pod.protections).collect::<BTreeSet<_>>();
-    let warning = |annotation: &String| {
-        let protected = pods.iter().copied().filter(|pod| pod.protections.contains(annotation)).collect::<Vec<_>>();
-        format!("These pods ask not to be evicted ({}): {}.", text::sanitize(annotation), format_pod_names(&protected))
-    };
-    annotations.into_iter().map(warning).collect()
-}
-
-fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
-    let count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
-    job.fails_if_evicting(count).then(|| {
-        if job.fails_on_disruption {
-            return format!(
-                "job/{name} will fail (its podFailurePolicy has a FailJob rule for disruptions): {}.",
-                format_pod_names(pods)
-            );
-        }
-        let JobView { backoff_limit, failed, .. } = job;
-        let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
-        format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", format_pod_names(pods))
-    })
 }

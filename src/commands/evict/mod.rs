@@ -9,11 +9,11 @@ mod operands;
 mod place_warnings;
 mod plan;
 mod responders;
+mod room_warnings;
 mod selection;
 mod surge;
 mod verdicts;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -66,21 +66,20 @@ pub struct EvictArgs {
     /// Evict the pods of these cordoned nodes
     ///
     /// Takes a list, and may be repeated. Selects the pods in all namespaces, or in the one that -n names. Leaves out static pods and those of daemon sets.
-    /// A pod without a controller stays, unless you also name it as pod/NAME.
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "off_target", add = clap_complete::ArgValueCandidates::new(crate::cli::args::candidates::nodes))]
     pub node: Vec<String>,
-    /// Start the replacement of a Deployment's pod first
+    /// Start all replacements of Deployments first
     ///
-    /// Detaches the pod from its replica set, and evicts it once the replacement is available. A failure, --timeout or
-    /// Ctrl-C puts the pod back. If a Deployment's pod cannot surge, required (the default) leaves it running, and
-    /// preferred evicts it. Other pods are evicted as usual.
+    /// By default, only a last ready pod surges, or one whose budget never allows an eviction; false turns that off. If a
+    /// pod cannot surge, required (the bare flag) leaves it running, and preferred evicts it. A failure, --timeout or
+    /// Ctrl-C puts a detached pod back.
     #[arg(long, value_name = "WHEN", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "required", hide_possible_values = true)]
     pub surge: Option<surge::SurgeFlag>,
     /// Only pods not at the last run's values
     ///
     /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
     // The conflict is explicit, because clap waives `requires` if the required argument conflicts with a given one.
-    #[arg(long, requires = "pods_or_workload", conflicts_with = "selector")]
+    #[arg(long, requires = "pods_or_workload", conflicts_with = "selector", hide_short_help = true)]
     pub off_target: bool,
     /// Eviction mode: request, drive or api
     ///
@@ -101,11 +100,25 @@ pub struct EvictArgs {
     /// with --node to each workload. With --surge, also limits the extra pods.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
-    /// Whether to evict a workload's other pods after a responder has failed
+    /// What to do if a responder keeps failing: stop or continue
     ///
-    /// With stop, those pods stay, and the exit code is 8. By default, kapr asks, and with --yes it continues.
-    #[arg(long, value_name = "ACTION", value_enum, hide_short_help = true)]
-    pub on_responder_failure: Option<responders::FailureFlag>,
+    /// With stop (the default), the pods of that workload stay after three failures. With continue, kapr keeps waiting.
+    #[arg(
+        long,
+        value_name = "ACTION",
+        value_enum,
+        default_value_t,
+        hide_default_value = true,
+        hide_possible_values = true,
+        hide_short_help = true
+    )]
+    pub on_responder_failure: responders::FailureFlag,
+    /// Evict endangered pods too
+    ///
+    /// Otherwise, unless you name it, a pod stays if no node accepts its replacement, if it asks not to be evicted, if it
+    /// has no controller, or if its Job would fail. Surging, budgets and responders still apply.
+    #[arg(long)]
+    pub force: bool,
     /// Leave out the pods of daemon sets, as --node always does
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_short_help = true)]
     pub ignore_daemonsets: Option<bool>,
@@ -139,15 +152,27 @@ pub enum ModeFlag {
     Api,
 }
 
+impl EvictArgs {
+    fn max_unavailable(&self) -> usize {
+        usize::try_from(self.max_unavailable).unwrap_or(usize::MAX)
+    }
+}
+
 pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult<CommandOutcome> {
     formats::validate(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
-    let plans =
-        progress::during(session.mode(), "planning", None, Box::pin(plan::plan(args, session, &lifecycle))).await?;
-    let warnings = plan::warnings(&plans);
+    let planning = async {
+        let plans = plan::plan(args, session, &lifecycle).await?;
+        let mut warnings = plan::warnings(&plans);
+        warnings.extend(room_warnings::warnings(session, &plans).await);
+        CommandResult::Ok((plans, warnings))
+    };
+    let (plans, warnings) = progress::during(session.mode(), "planning", None, Box::pin(planning)).await?;
     if args.dry_run != DryRun::None {
         session.warn(&warnings);
-        return dry_run::print_plan(session, &lifecycle, &plans, args.dry_run).await.map(|_| CommandOutcome::Previewed);
+        return dry_run::print_plan(session, &lifecycle, &plans, &warnings, args.dry_run)
+            .await
+            .map(|_| CommandOutcome::Previewed);
     }
 
     let is_empty = plans.iter().all(|plan| plan.selected.targets.is_empty());
@@ -219,9 +244,8 @@ async fn execute(
     plans: Vec<NamespacePlan>,
 ) -> CommandResult<CommandOutcome> {
     let screen = session.screen(reporter);
-    let second_signal_message = second_signal_message(args, session, &plans);
+    let second_signal_message = second_signal_message(session, &plans);
     let clock = session.server_clock();
-    let terminal = Arc::new(tokio::sync::Mutex::new(session.terminal.clone()));
     let (mut evictions, mut stop_senders) = (Vec::new(), Vec::new());
     for NamespacePlan { namespace, resolved, selected } in plans {
         let (stop_sender, stops) = mpsc::unbounded_channel();
@@ -237,11 +261,12 @@ async fn execute(
             expected: selected.expected,
             nodes: args.nodes(),
             surge: selected.surge,
-            on_responder_failure: responders::on_failure(args, Arc::clone(&terminal)),
+            on_responder_failure: args.on_responder_failure.into(),
             refused: selected.refused,
+            verdicts: selected.verdicts,
             mode: resolved.mode,
             fallback: resolved.fallback,
-            max_unavailable: usize::try_from(args.max_unavailable).ok(),
+            max_unavailable: Some(args.max_unavailable()),
             deadline: args.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             stops,
         };
@@ -268,9 +293,9 @@ async fn execute(
 }
 
 /// What a command that stops without any cleanup may leave, with self-contained kubectl commands.
-fn second_signal_message(args: &EvictArgs, session: &Session, plans: &[NamespacePlan]) -> String {
+fn second_signal_message(session: &Session, plans: &[NamespacePlan]) -> String {
     let mut parts = vec!["stopped at once".to_owned()];
-    if args.surge_policy().is_some() {
+    if plans.iter().any(|plan| plan.selected.pods.iter().any(|pod| plan.selected.is_moved(pod))) {
         parts.push("pods may be detached, and the same command finishes their move".to_owned());
     }
 

@@ -13,8 +13,6 @@ use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 
-const BARE_POD: &str = "it has no controller, so nothing would replace it; name it as pod/NAME to evict it";
-
 impl EvictArgs {
     pub(super) fn nodes(&self) -> Vec<String> {
         self.node.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect()
@@ -70,11 +68,11 @@ pub(super) async fn select_pods(
     for (namespace, pods) in by_namespace {
         let targets = selection::all(&pods);
         let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
-        let bare = pods.iter().filter(|pod| pod.is_bare() && !names.iter().any(|name| **name == *pod.target.name));
-        let refused = bare.map(|pod| (pod.target.uid.clone(), BARE_POD.to_owned())).collect();
+        let named = targets.iter().filter(|target| names.iter().any(|name| **name == *target.name));
+        let named = named.map(|target| target.uid.clone()).collect();
         selections.insert(
             namespace,
-            SelectedPods { refused, ..SelectedPods::new(targets, pods, description.clone(), warnings) },
+            SelectedPods { named, ..SelectedPods::new(targets, pods, description.clone(), warnings) },
         );
     }
     Ok(selections)

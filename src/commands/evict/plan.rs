@@ -13,10 +13,11 @@ use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::eviction::places::NodeList;
-use crate::cluster::rbac::{RbacFeature, missing_permissions, permissions_for};
+use crate::cluster::rbac::missing_permissions;
+use crate::core::eviction::danger;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::surge::route::{Route, SurgePolicy, stay_message};
+use crate::core::eviction::surge::route::SurgePolicy;
 use crate::core::eviction::verdict::Movement;
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 use crate::core::model::suggestion::{Hint, hint};
@@ -35,9 +36,7 @@ pub(super) async fn plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<Vec<NamespacePlan>> {
-    if args.surge_policy().is_some()
-        && args.selector.as_ref().is_some_and(|selector| selector.contains(POD_TEMPLATE_HASH))
-    {
+    if args.asks_for_surge() && args.selector.as_ref().is_some_and(|selector| selector.contains(POD_TEMPLATE_HASH)) {
         let message = format!("--surge removes the label {POD_TEMPLATE_HASH}, so a rerun would select other pods");
         return Err(CommandError::usage(message).hint("name the pods, or select them by other labels"));
     }
@@ -53,8 +52,7 @@ pub(super) async fn plan(
     }
 
     let mut plan = NamespacePlan { namespace, resolved, selected };
-    plan.add_moves(args, session).await?;
-    plan.add_warnings(args, session, lifecycle, &OnceCell::new()).await;
+    plan.judge(args, session, lifecycle, &OnceCell::new()).await?;
     Ok(vec![plan])
 }
 
@@ -71,7 +69,7 @@ async fn plan_nodes(
         let mut plan = NamespacePlan { namespace, resolved: ResolvedMode::fixed(Mode::Api), selected };
         let planning = async {
             plan.resolved = resolve_mode(args.mode, session, lifecycle, &plan.namespace).await?;
-            plan.add_moves(args, session).await
+            plan.judge(args, session, lifecycle, &nodes).await
         };
         if let Err(error) = planning.await {
             let refusal = |pod: &TargetPod| (pod.target.uid.clone(), error.error.to_string());
@@ -80,7 +78,6 @@ async fn plan_nodes(
             first_error.get_or_insert(error);
             failed.push(plan);
         } else {
-            plan.add_warnings(args, session, lifecycle, &nodes).await;
             plans.push(plan);
         }
     }
@@ -102,92 +99,76 @@ pub(super) fn warnings(plans: &[NamespacePlan]) -> Vec<Hint> {
 }
 
 impl NamespacePlan {
-    async fn add_moves(&mut self, args: &EvictArgs, session: &Session) -> CommandResult<()> {
-        let pods = self.selected.pods.iter().filter(|pod| pod.deployment().is_some()).collect::<Vec<_>>();
-        if args.surge_policy().is_none() || pods.is_empty() {
-            return Ok(());
-        }
-        let mut permissions = permissions_for(RbacFeature::Surge);
-        permissions.retain(|permission| permission.required);
-        session.preflight().require_permissions(&self.namespace, &permissions, PermissionPurpose::Run).await?;
-
-        let surge = surge::plan(args, session, &self.namespace, &pods).await?;
-        for (uid, route) in &surge.routes {
-            if let Route::Stay(reason) = route {
-                self.selected.refused.insert(uid.clone(), stay_message(reason));
-            }
-        }
-        self.selected.surge = Some(surge);
-        Ok(())
-    }
-
-    async fn add_warnings(
+    /// Gives each pod its verdict, and adds the warnings.
+    async fn judge(
         &mut self,
         args: &EvictArgs,
         session: &Session,
         lifecycle: &KubeLifecycle,
         nodes: &OnceCell<NodeList>,
-    ) {
+    ) -> CommandResult<()> {
         let Self { namespace, resolved, selected } = self;
-        let connection = &session.connection;
-        let reader =
-            FactReader { connection, lifecycle, namespace, emptied: args.nodes(), nodes, pods: OnceCell::new() };
-        selected.verdicts = reader.verdicts(selected).await;
+        let reader = FactReader::new(args, session, lifecycle, namespace, nodes);
+        selected.surge = surge::plan(args, session, &reader, &selected.pods).await?;
+        let jobs = reader.jobs(&selected.pods).await;
+        selected.apply(reader.verdicts(selected, &jobs.known).await);
 
         let evicted = selected.pods.iter().filter(|pod| !selected.is_refused(pod)).cloned().collect::<Vec<_>>();
-        let unmoved = evicted.iter().filter(|pod| !selected.is_moved(pod)).cloned().collect::<Vec<_>>();
-        let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
+        let (moved, unmoved) = evicted.iter().cloned().partition::<Vec<_>, _>(|pod| selected.is_moved(pod));
+        let last_ready = loss_warnings::causing_downtime(&reader, &unmoved, args.max_unavailable()).await;
 
-        let mut needing_surge = loss_warnings::causing_downtime(&reader, &unmoved, max_unavailable).await;
-        let mut of_routes =
-            refusals(selected).into_iter().chain(without_surge(selected)).map(Hint::from).collect::<Vec<_>>();
-        of_routes.extend(place_warnings::warnings(args, namespace, selected));
+        let of_verdicts = [refusals(selected), accepted_dangers(selected), without_surge(selected)];
+        let mut of_verdicts = of_verdicts.into_iter().flatten().map(Hint::from).collect::<Vec<_>>();
+        of_verdicts.extend(place_warnings::warnings(args, namespace, selected));
 
-        let mut warnings = Vec::new();
+        let mut warnings = jobs.warnings;
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
-            let moved = evicted.iter().filter(|pod| selected.is_moved(pod)).cloned().collect::<Vec<_>>();
-            warnings.extend(loss_warnings::downtime_by_quota(&reader, &moved, max_unavailable).await);
+            warnings.extend(loss_warnings::downtime_by_quota(&reader, &moved, args.max_unavailable()).await);
         }
-        warnings.extend(loss_warnings::warnings(session, namespace, &evicted, &needing_surge).await);
+        warnings.extend(loss_warnings::warnings(&evicted, &last_ready));
         if resolved.mode == Mode::Api {
             warnings.extend(loss_warnings::skipped_responders(&evicted));
         }
         warnings.extend(budget_warnings::warnings(selected, resolved.mode));
-        needing_surge.extend(budget_warnings::blocked_for_good(selected));
 
         let of_other_kinds = unmoved.iter().filter(|pod| pod.deployment().is_none()).collect::<Vec<_>>();
-        if args.surge_policy().is_none() {
-            warnings.extend(surge::suggestion(args, session, namespace, needing_surge).await);
-        } else if !of_other_kinds.is_empty() {
+        if args.asks_for_surge() && !of_other_kinds.is_empty() {
             let names = format_pod_names(&of_other_kinds);
             warnings.push(format!("--surge moves only a Deployment's pods. These are evicted without it: {names}."));
         }
-        selected.warnings.extend(of_routes);
+        selected.warnings.extend(of_verdicts);
         selected.warnings.extend(warnings.into_iter().map(Hint::from));
+        Ok(())
     }
+}
+
+/// One sentence for each reason, with the pods that have it.
+fn by_reason(selected: &SelectedPods, fate: &str, reason_of: impl Fn(&TargetPod) -> Option<String>) -> Vec<String> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for pod in &selected.pods {
+        if let Some(reason) = reason_of(pod) {
+            groups.entry(reason).or_default().push(pod);
+        }
+    }
+    groups.into_iter().map(|(reason, pods)| format!("{} will {fate}: {reason}.", format_pod_names(&pods))).collect()
 }
 
 fn refusals(selected: &SelectedPods) -> Vec<String> {
-    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-    for pod in &selected.pods {
-        if let Some(reason) = selected.refused.get(&pod.target.uid) {
-            by_reason.entry(reason).or_default().push(pod);
-        }
-    }
-    by_reason.into_iter().map(|(reason, pods)| format!("{} will stay: {reason}.", format_pod_names(&pods))).collect()
+    by_reason(selected, "stay", |pod| selected.refused.get(&pod.target.uid).cloned())
+}
+
+fn accepted_dangers(selected: &SelectedPods) -> Vec<String> {
+    by_reason(selected, "go despite the danger", |pod| {
+        let dangers = &selected.verdicts.get(&pod.target.uid)?.dangers;
+        (!dangers.is_empty() && !selected.is_refused(pod)).then(|| danger::describe(dangers))
+    })
 }
 
 fn without_surge(selected: &SelectedPods) -> Vec<String> {
-    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-    for pod in &selected.pods {
-        if let Movement::Evicted(Some(reason)) = selected.movement(pod) {
-            by_reason.entry(reason).or_default().push(pod);
-        }
-    }
-    by_reason
-        .into_iter()
-        .map(|(reason, pods)| format!("{} will be evicted without a surge: {reason}.", format_pod_names(&pods)))
-        .collect()
+    by_reason(selected, "be evicted without a surge", |pod| match selected.movement(pod) {
+        Movement::Evicted(reason) => reason,
+        Movement::ReplacedFirst | Movement::Stays(_) => None,
+    })
 }
 
 async fn resolve_mode(

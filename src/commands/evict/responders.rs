@@ -1,48 +1,32 @@
-//! What `evict` says and asks about responders.
+//! What `evict` says about responders.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use clap::ValueEnum;
-use tokio::sync::Mutex;
 
 use super::plan::NamespacePlan;
-use super::{EvictArgs, MAX_PROMPT_NAMES};
-use crate::cli::ui::confirm::confirm_midway;
-use crate::cli::ui::terminal::Terminal;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::order::{EVICTOR, activation_order};
-use crate::core::eviction::responder_failure::ResponderFailure;
-use crate::engine::eviction::OnResponderFailure;
-use crate::render::prompt::Prompt;
-use crate::render::term::text::list;
+use crate::core::eviction::responder_failure::OnResponderFailure;
 
-#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailureFlag {
     Continue,
+    #[default]
     Stop,
 }
 
-/// All namespaces share `terminal`, so that one question follows the other.
-pub(super) fn on_failure(args: &EvictArgs, terminal: Arc<Mutex<Terminal>>) -> OnResponderFailure {
-    match args.on_responder_failure {
-        Some(FailureFlag::Stop) => OnResponderFailure::Stop,
-        None if !args.yes => {
-            OnResponderFailure::Ask(Box::new(move |failure, pods| Box::pin(ask(failure, pods, Arc::clone(&terminal)))))
+impl From<FailureFlag> for OnResponderFailure {
+    fn from(flag: FailureFlag) -> Self {
+        match flag {
+            FailureFlag::Continue => Self::Continue,
+            FailureFlag::Stop => Self::Stop,
         }
-        Some(FailureFlag::Continue) | None => OnResponderFailure::Continue,
     }
 }
 
-async fn ask(failure: ResponderFailure, pods: Vec<Box<str>>, terminal: Arc<Mutex<Terminal>>) -> bool {
-    let names = list(pods.iter().map(|name| &**name), MAX_PROMPT_NAMES);
-    let prompt = Prompt::new(format!("Evict the other pods of the workload of {}.", failure.pod));
-    let warning = format!("{failure}. That pod is deleted anyway.");
-    confirm_midway(prompt.field("pods", names).warnings([warning]), &*terminal.lock().await).await
-}
-
-/// For the first prompt: each distinct order of responders, and the cost of a silent one.
+/// For the prompt: each distinct order of responders, and the cost of a silent one.
 pub(super) fn prompt_lines(plans: &[NamespacePlan]) -> Vec<String> {
     let mut orders = BTreeSet::new();
     for NamespacePlan { selected, .. } in plans.iter().filter(|plan| plan.resolved.mode != Mode::Api) {

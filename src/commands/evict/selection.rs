@@ -36,6 +36,8 @@ pub(super) struct SelectedPods {
     pub targets: Vec<Target>,
     /// The current state of the targets that still exist.
     pub pods: Vec<TargetPod>,
+    /// The targets that the user has named one by one.
+    pub named: BTreeSet<PodUid>,
     /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`. Empty for named pods.
     pub descriptions: Vec<String>,
     /// Warnings about the effects of evicting these pods.
@@ -61,6 +63,7 @@ impl SelectedPods {
         Self {
             targets,
             pods,
+            named: BTreeSet::new(),
             descriptions,
             warnings,
             expected: Vec::new(),
@@ -90,6 +93,18 @@ impl SelectedPods {
         self.surge.as_ref()?.routes.get(&pod.target.uid)
     }
 
+    pub(super) fn apply(&mut self, verdicts: BTreeMap<PodUid, Verdict>) {
+        for (uid, verdict) in &verdicts {
+            if let Movement::Stays(reason) = &verdict.movement {
+                self.refused.insert(uid.clone(), reason.clone());
+            }
+            if let Some(surge) = self.surge.as_mut().filter(|_| verdict.is_kept) {
+                surge.routes.remove(uid);
+            }
+        }
+        self.verdicts = verdicts;
+    }
+
     pub(super) fn leave_out_daemon_sets(&mut self) {
         let of_daemon_sets = self.pods.extract_if(
             ..,
@@ -113,6 +128,7 @@ impl SelectedPods {
         let known = self.targets.iter().cloned().collect::<BTreeSet<_>>();
         self.targets.extend(other.targets.into_iter().filter(|target| !known.contains(target)));
         self.pods.extend(other.pods.into_iter().filter(|pod| !known.contains(&pod.target)));
+        self.named.extend(other.named);
         self.descriptions.extend(other.descriptions);
         self.warnings.extend(other.warnings);
         self.expected.extend(other.expected);
@@ -220,7 +236,8 @@ async fn by_name(
         let name = &pod.name;
         format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it").into()
     }));
-    Ok(SelectedPods::new(targets, pods, String::new(), warnings))
+    let named = targets.iter().map(|target| target.uid.clone()).collect();
+    Ok(SelectedPods { named, ..SelectedPods::new(targets, pods, String::new(), warnings) })
 }
 
 async fn by_workload(

@@ -1,18 +1,23 @@
 //! Reads the facts around the selected pods of one namespace, and gives each pod its verdict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
+use jiff::Timestamp;
 use tokio::sync::OnceCell;
 
+use super::EvictArgs;
 use super::selection::SelectedPods;
-use crate::cli::session::CONCURRENT_READS;
+use crate::cli::session::{CONCURRENT_READS, Session};
+use crate::clock::Clock as _;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::eviction::places::{NodeList, bound_volume};
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
+use crate::cluster::resources::jobs;
 use crate::cluster::resources::pdbs::PdbList;
+use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::places::{BoundVolume, Place, Surroundings};
 use crate::core::eviction::verdict::{Movement, PodFacts, Verdict, needs_new_place};
@@ -21,61 +26,128 @@ use crate::core::model::pod::PodUid;
 /// Lists each thing when it is first needed.
 pub(super) struct FactReader<'a> {
     pub connection: &'a Connection,
-    pub lifecycle: &'a KubeLifecycle,
     pub namespace: &'a str,
-    pub emptied: Vec<String>,
+    lifecycle: &'a KubeLifecycle,
+    emptied: Vec<String>,
+    is_forced: bool,
+    now: Timestamp,
     /// Shared by all namespaces.
-    pub nodes: &'a OnceCell<NodeList>,
-    pub pods: OnceCell<Vec<TargetPod>>,
+    nodes: &'a OnceCell<NodeList>,
+    pods: OnceCell<Vec<TargetPod>>,
+    budgets: OnceCell<Option<PdbList>>,
 }
 
-impl FactReader<'_> {
+/// The Jobs of the selected pods.
+#[derive(Default)]
+pub(super) struct Jobs {
+    pub known: BTreeMap<Box<str>, JobView>,
+    /// About those that cannot be read.
+    pub warnings: Vec<String>,
+}
+
+impl<'a> FactReader<'a> {
+    pub(super) fn new(
+        args: &EvictArgs,
+        session: &'a Session,
+        lifecycle: &'a KubeLifecycle,
+        namespace: &'a str,
+        nodes: &'a OnceCell<NodeList>,
+    ) -> Self {
+        Self {
+            connection: &session.connection,
+            namespace,
+            lifecycle,
+            emptied: args.nodes(),
+            is_forced: args.force,
+            now: session.server_clock().now(),
+            nodes,
+            pods: OnceCell::new(),
+            budgets: OnceCell::new(),
+        }
+    }
+
     /// All pods of the namespace. Empty if they cannot be listed.
     pub(super) async fn pods(&self) -> &[TargetPod] {
         let all = TargetPodFilter::default();
         self.pods.get_or_init(async || self.lifecycle.targets(self.namespace, &all).await.unwrap_or_default()).await
     }
 
-    pub(super) async fn verdicts(&self, selected: &SelectedPods) -> BTreeMap<PodUid, Verdict> {
-        // If budgets cannot be listed, a blocked pod is reported only during its eviction.
-        let pdbs = PdbList::list(&self.connection.read, self.namespace).await.ok();
-        let moving = selected.pods.iter().filter(|pod| !selected.is_refused(pod) && needs_new_place(pod));
-        let moving = moving.collect::<Vec<_>>();
+    /// If budgets cannot be listed, a blocked pod is reported only during its eviction.
+    pub(super) async fn budgets(&self) -> Option<&PdbList> {
+        let list = async || PdbList::list(&self.connection.read, self.namespace).await.ok();
+        self.budgets.get_or_init(list).await.as_ref()
+    }
 
+    pub(super) async fn jobs(&self, pods: &[TargetPod]) -> Jobs {
+        let names =
+            pods.iter().filter(|pod| pod.is_active()).filter_map(|pod| pod.job.clone()).collect::<BTreeSet<_>>();
+        let reads =
+            names.iter().map(|name| jobs::read(&self.connection.read, self.namespace, name)).collect::<Vec<_>>();
+        let answers = iter(reads).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
+
+        let mut jobs = Jobs::default();
+        for (name, answer) in names.into_iter().zip(answers) {
+            match answer {
+                Ok(job) => jobs.known.extend(job.map(|job| (name, job))),
+                Err(error) => jobs.warnings.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
+            }
+        }
+        jobs
+    }
+
+    pub(super) async fn verdicts(
+        &self,
+        selected: &SelectedPods,
+        jobs: &BTreeMap<Box<str>, JobView>,
+    ) -> BTreeMap<PodUid, Verdict> {
         let no_nodes = NodeList::default();
-        let nodes = if moving.is_empty() {
-            &no_nodes
+        let nodes = if selected.pods.iter().any(|pod| needs_new_place(pod) || pod.detachment.is_some()) {
+            self.nodes.get_or_init(|| NodeList::read(&self.connection.read, self.now)).await
         } else {
-            self.nodes.get_or_init(|| NodeList::read(&self.connection.read)).await
+            &no_nodes
         };
-        let moving = if nodes.nodes.is_empty() { &[] } else { &moving[..] };
-        let reads = moving.iter().map(|pod| self.volumes_of(pod)).collect::<Vec<_>>();
+        let moving = selected.pods.iter().filter(|pod| needs_new_place(pod) && !nodes.nodes.is_empty());
+        let reads = moving.map(|pod| self.volumes_of(pod)).collect::<Vec<_>>();
         let volumes = iter(reads).buffered(CONCURRENT_READS).collect::<BTreeMap<_, _>>().await;
-        let others = if moving.iter().any(|pod| pod.constraints.depend_on_pods()) { self.pods().await } else { &[] };
+        let neighbors = Neighbors::of(if volumes.is_empty() { &[] } else { self.pods().await }, selected);
+        let budgets = self.budgets().await;
+
+        // A Job's retries go to the named pods first.
+        let mut pods = selected.pods.iter().collect::<Vec<_>>();
+        pods.sort_by_key(|pod| (!selected.named.contains(&pod.target.uid), pod.ready));
+        let mut evicted_by_job = BTreeMap::<_, i64>::new();
 
         let mut verdicts = BTreeMap::new();
-        for pod in &selected.pods {
+        for pod in pods {
             let read = volumes.get(&pod.target.uid).map_or(&[][..], Vec::as_slice);
-            let staying = others.iter().filter(|other| stays_beside(other, pod, selected)).collect::<Vec<_>>();
+            let evicted_of_job = evicted_by_job.entry(&pod.job).or_default();
             let facts = PodFacts {
                 route: selected.route(pod),
-                refusal: selected.refused.get(&pod.target.uid).map(String::as_str),
-                budgets: &pdbs.as_ref().map_or_default(|pdbs| pdbs.covering(&pod.labels)),
+                budgets: &budgets.map_or_default(|budgets| budgets.covering(&pod.labels)),
                 surroundings: Surroundings {
                     namespace: self.namespace,
                     nodes: &nodes.nodes,
                     is_complete: nodes.is_complete,
                     emptied: &self.emptied,
                     volumes: &read.iter().flatten().cloned().collect::<Vec<_>>(),
-                    staying: &staying,
+                    staying: &neighbors.staying_beside(pod),
+                    is_autoscaled: nodes.is_autoscaled(pod.node.as_deref()),
                 },
+                job: pod.job.as_ref().and_then(|name| jobs.get(name)).copied(),
+                evicted_of_job: *evicted_of_job,
+                accepts_danger: self.is_forced || selected.named.contains(&pod.target.uid),
+                now: self.now,
             };
 
             let mut verdict = Verdict::of(pod, &facts);
-            // A volume that was not read may rule out the node that was found.
+            // A volume or a node that was not read may change the answer.
             if verdict.place == Some(Place::Found) && read.contains(&None) {
                 verdict.place = Some(Place::NotChecked);
             }
+            if !nodes.is_complete {
+                verdict.destinations.clear();
+            }
+            *evicted_of_job += i64::from(pod.is_active() && !verdict.is_kept);
             verdicts.insert(pod.target.uid.clone(), verdict);
         }
         verdicts
@@ -87,9 +159,28 @@ impl FactReader<'_> {
     }
 }
 
-/// Another pod that leaves an emptied node frees its place for good.
-fn stays_beside(other: &TargetPod, pod: &TargetPod, selected: &SelectedPods) -> bool {
-    let is_selected = selected.targets.contains(&other.target);
-    let is_evicted = is_selected && matches!(selected.movement(other), Movement::Evicted(_));
-    other.is_active() && other.target != pod.target && !(is_evicted && other.node == pod.node)
+/// The running pods of the namespace, which may close a node for a replacement.
+struct Neighbors<'a> {
+    all: Vec<&'a TargetPod>,
+    with_anti_affinity: Vec<&'a TargetPod>,
+    evicted: BTreeSet<&'a PodUid>,
+}
+
+impl<'a> Neighbors<'a> {
+    fn of(pods: &'a [TargetPod], selected: &'a SelectedPods) -> Self {
+        let all = pods.iter().filter(|pod| pod.is_active()).collect::<Vec<_>>();
+        let evicted = selected.pods.iter().filter(|pod| matches!(selected.movement(pod), Movement::Evicted(_)));
+        Self {
+            with_anti_affinity: all.iter().copied().filter(|pod| pod.constraints.has_anti_affinity()).collect(),
+            evicted: evicted.map(|pod| &pod.target.uid).collect(),
+            all,
+        }
+    }
+
+    /// Another pod that leaves an emptied node frees its place for good.
+    fn staying_beside(&self, pod: &TargetPod) -> Vec<&'a TargetPod> {
+        let relevant = if pod.constraints.depend_on_pods() { &self.all } else { &self.with_anti_affinity };
+        let leaves = |other: &TargetPod| other.node == pod.node && self.evicted.contains(&other.target.uid);
+        relevant.iter().copied().filter(|other| other.target != pod.target && !leaves(other)).collect()
+    }
 }

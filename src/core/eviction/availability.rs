@@ -89,6 +89,8 @@ struct WorkloadPods {
     /// The highest number of live pods observed, ready or not. It never falls, because the pods alone do not tell a
     /// scale-down from a broken controller.
     peak_live: usize,
+    /// How many of its pods found no node before any was evicted.
+    unschedulable_at_first: usize,
 }
 
 impl WorkloadPods {
@@ -215,7 +217,8 @@ impl Availability {
                 // A terminating pod stands for its replacement, unless that already exists.
                 let counts = |pod: &&TargetPod| pod.controller.as_ref() == Some(controller) && pod.terminated.is_none();
                 let peak_live = if replaces_early(controller) { 0 } else { pods.iter().filter(counts).count() };
-                WorkloadPods { peak_live, ..WorkloadPods::default() }
+                let waiting = pods.iter().filter(counts).filter(|pod| pod.is_active() && pod.unschedulable.is_some());
+                WorkloadPods { peak_live, unschedulable_at_first: waiting.count(), ..WorkloadPods::default() }
             });
         }
         let listed = pods.iter().map(|pod| &pod.target.uid).collect::<BTreeSet<_>>();
@@ -321,6 +324,13 @@ impl Availability {
     pub(crate) fn unschedulable(&self) -> impl Iterator<Item = String> {
         let pods = self.workloads.values().flat_map(|workload| workload.pods.values()).filter(|pod| pod.is_active);
         pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
+    }
+
+    pub(crate) fn has_more_unschedulable(&self, controller: &ControllerRef) -> bool {
+        self.workloads.get(controller).is_some_and(|workload| {
+            let waiting = workload.pods.values().filter(|pod| pod.is_active && pod.unschedulable.is_some());
+            waiting.count() > workload.unschedulable_at_first
+        })
     }
 
     pub(crate) fn workload_of(&self, uid: &PodUid) -> Option<&ControllerRef> {

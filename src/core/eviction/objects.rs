@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::conditions::Conditions;
+use super::danger::Protection;
 use super::order::Responder;
 use super::places::Constraints;
 use super::surge::detachment::Detachment;
@@ -54,8 +55,8 @@ pub struct TargetPod {
     pub resources: ContainerResources,
     /// The containers with an active startup CPU boost.
     pub boosted: Vec<Box<str>>,
-    /// The annotations that ask node autoscalers not to evict it, as `KEY=VALUE`.
-    pub protections: Vec<String>,
+    /// The annotations that ask node autoscalers not to evict it.
+    pub protections: Vec<Protection>,
     pub created_at: Option<Timestamp>,
     /// Its owner references.
     pub owners: Vec<serde_json::Value>,

@@ -100,7 +100,7 @@ pub(crate) struct EvictResult {
     /// Those of `--node`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// The commands for the pods that a surge or a failed responder has left.
+    /// The commands for the pods that are endangered, or that a surge or a failed responder has left.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<Suggestion>,
 }
@@ -133,6 +133,9 @@ pub(crate) struct PodResult {
     /// `--surge=preferred` has left it, because no replacement can be created.
     #[serde(skip)]
     pub is_irreplaceable: bool,
+    /// It is gone, and no node takes its replacement.
+    #[serde(skip)]
+    pub is_stranded: bool,
 }
 
 /// The overall outcome and exit code.
@@ -145,7 +148,7 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
     };
     let has_stopped = pods.iter().flat_map(|pod| &pod.responder_failure).any(|failure| failure.stops_workload);
     let exit = match (outcome, stopped) {
-        (Outcome::Evicted, _) if has_stopped => Exit::PartiallyDone,
+        (Outcome::Evicted, _) if has_stopped || pods.iter().any(|pod| pod.is_stranded) => Exit::PartiallyDone,
         (Outcome::Evicted, Some(EvictStopReason::OffTarget { .. })) => Exit::PartiallyDone,
         (Outcome::Evicted, _) => Exit::Done,
         (_, Some(EvictStopReason::Interrupted { signal })) => Exit::from_signal(*signal),

@@ -1,8 +1,7 @@
-//! Whether a responder has failed.
+//! Whether a responder of a pod is failing.
 //!
-//! The API has a state for a silent responder, but none for a failed one. `kapr respond` therefore completes with a
-//! message of the form `declined with STATUS`, where the status is that of a process or of an HTTP response. The writer
-//! and the reader may be different versions, so this form must not change.
+//! The API has a state for a silent responder, after which the pod is deleted. It has none for a failed one, so
+//! `kapr respond` stays active, and starts its message with a [`FailureReport`].
 
 use std::fmt;
 
@@ -12,7 +11,18 @@ use super::event::PodEvent;
 use super::pod_state::PodState;
 use crate::core::eviction::objects::ResponderState;
 use crate::core::eviction::order::EVICTOR;
-use crate::core::record::stored_text::responders::is_failure_report;
+use crate::core::record::stored_text::responders::FailureReport;
+
+/// After this many failures of a hook, another attempt is not worth the wait.
+const MAX_FAILURES: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OnResponderFailure {
+    /// Wait for a failing hook, and go on after a silent responder.
+    Continue,
+    /// Leave the pods of that workload.
+    Stop,
+}
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct ResponderFailure {
@@ -24,28 +34,64 @@ pub(crate) struct ResponderFailure {
     pub stops_workload: bool,
 }
 
-impl ResponderFailure {
-    /// The first among the pod's own responders.
-    pub(crate) fn of(pod: &PodEvent) -> Option<Self> {
+/// What the events of one pod have shown of its own responders.
+#[derive(Default)]
+pub(crate) struct ResponderHealth {
+    /// `None` again once a hook has recovered.
+    pub failure: Option<ResponderFailure>,
+    /// Those of the active responder.
+    failed_attempts: u32,
+    is_interrupted: bool,
+}
+
+impl ResponderHealth {
+    /// Returns whether the event shows a new failure.
+    pub(crate) fn observe(&mut self, pod: &PodEvent) -> bool {
         // Until a responder is active, the status may be that of an earlier eviction.
-        if matches!(
+        let is_stale = matches!(
             pod.state,
             PodState::Queued | PodState::Replacing | PodState::Requested | PodState::Withdrawing | PodState::Stays
-        ) {
-            return None;
+        );
+        if is_stale || self.is_interrupted {
+            return false;
         }
 
-        pod.responders.iter().filter(|responder| &*responder.name != EVICTOR).find_map(|responder| {
+        let own = pod.responders.iter().filter(|responder| &*responder.name != EVICTOR);
+        self.is_interrupted = own.clone().any(|responder| responder.state == ResponderState::Interrupted);
+        let failure = own.clone().find_map(|responder| {
             let message = match responder.state {
                 ResponderState::Interrupted => "interrupted before it completed".into(),
-                ResponderState::Completed if is_failure_report(&responder.message) => responder.message.clone(),
-                ResponderState::Inactive
-                | ResponderState::Active
+                ResponderState::Active if responder.completed_at.is_none() => {
+                    let FailureReport { status, attempt } = FailureReport::starting(&responder.message)?;
+                    format!("{status} in attempt {attempt}").into()
+                }
+                ResponderState::Active
+                | ResponderState::Inactive
                 | ResponderState::Canceled
-                | ResponderState::Completed => return None,
+                | ResponderState::Completed => {
+                    return None;
+                }
             };
-            Some(Self { pod: pod.name.clone(), responder: responder.name.clone(), message, stops_workload: false })
-        })
+            let responder = responder.name.clone();
+            Some(ResponderFailure { pod: pod.name.clone(), responder, message, stops_workload: false })
+        });
+
+        let [before, now] = [&self.failure, &failure].map(|failure| failure.as_ref().map(ToString::to_string));
+        if before == now {
+            return false;
+        }
+        self.failed_attempts = if failure.is_some() { self.failed_attempts + 1 } else { 0 };
+        self.failure = failure;
+        self.failure.is_some()
+    }
+
+    /// Whether a hook has failed, and its pod waits for another attempt.
+    pub(crate) const fn is_failing(&self) -> bool {
+        self.failure.is_some() && !self.is_interrupted
+    }
+
+    pub(crate) const fn is_hopeless(&self) -> bool {
+        self.is_interrupted || self.failed_attempts >= MAX_FAILURES
     }
 }
 

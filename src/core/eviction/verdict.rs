@@ -1,20 +1,31 @@
 //! What `evict` does with one pod, what blocks that, and what the user should know first. Every pod gets the same
 //! checks, whether or not it surges.
 
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
 use super::budget::{BudgetBlock, BudgetView, budget_block};
+use super::danger::{Danger, describe};
+use super::job::JobView;
 use super::objects::{ControllerRef, TargetPod};
 use super::places::{Place, Surroundings};
 use super::surge::route::Route;
 
 pub(crate) struct PodFacts<'a> {
-    /// Set for a Deployment's pod under `--surge`.
+    /// Set for a Deployment's pod that is meant to surge.
     pub route: Option<&'a Route>,
-    /// Why the command leaves it alone, whatever its route.
-    pub refusal: Option<&'a str>,
     /// Those that select it.
     pub budgets: &'a [BudgetView],
     /// `staying` has only other pods.
     pub surroundings: Surroundings<'a>,
+    /// Its Job, if that is known.
+    pub job: Option<JobView>,
+    /// How many other pods of that Job go.
+    pub evicted_of_job: i64,
+    /// The user has named it, or has passed `--force`.
+    pub accepts_danger: bool,
+    pub now: Timestamp,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,6 +35,13 @@ pub(crate) struct Verdict {
     pub block: Option<BudgetBlock>,
     /// `None` if no scheduler has to find a node for its replacement.
     pub place: Option<Place>,
+    pub dangers: Vec<Danger>,
+    /// It stays because of those.
+    pub is_kept: bool,
+    /// An autoscaler may add a node for its replacement.
+    pub may_get_node: bool,
+    /// See [`Surroundings::destinations`].
+    pub destinations: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,20 +67,59 @@ impl Movement {
 
 impl Verdict {
     pub(crate) fn of(pod: &TargetPod, facts: &PodFacts<'_>) -> Self {
-        let movement = Movement::of(pod, facts.route, facts.refusal);
-        let is_evicted = matches!(movement, Movement::Evicted(_));
-        let is_surging = movement == Movement::ReplacedFirst;
+        let may_get_node = facts.surroundings.may_add_node_for(pod);
+        let place = needs_new_place(pod).then(|| facts.surroundings.place_for(pod));
+        let dangers = facts.dangers(pod, place.as_ref().filter(|_| !may_get_node));
+        let is_kept = !dangers.is_empty() && !facts.accepts_danger;
 
-        // A pod that surges holds its own place until its replacement runs.
-        let staying = facts.surroundings.staying.iter().copied().chain(is_surging.then_some(pod)).collect::<Vec<_>>();
-        let surroundings = Surroundings { staying: &staying, ..facts.surroundings };
-        let needs_place = (is_evicted || is_surging) && needs_new_place(pod);
+        let movement = if is_kept { Movement::Stays(describe(&dangers)) } else { Movement::of(pod, facts.route, None) };
+        let place = match movement {
+            Movement::Evicted(_) => place,
+            Movement::ReplacedFirst => place.map(|_| facts.place_beside(pod)),
+            Movement::Stays(_) => None,
+        };
+        let destinations =
+            if place == Some(Place::Found) { facts.surroundings.destinations(pod) } else { BTreeSet::new() };
 
         // The replacement ends the other blocks of a pod that surges.
-        let block = budget_block(pod, facts.budgets);
-        let is_blocked = is_evicted || (is_surging && matches!(block, Some(BudgetBlock::SyncFailed(_))));
+        let block = budget_block(pod, facts.budgets).filter(|block| match movement {
+            Movement::Evicted(_) => true,
+            Movement::ReplacedFirst => matches!(block, BudgetBlock::SyncFailed(_)),
+            Movement::Stays(_) => false,
+        });
+        Self { movement, block, place, dangers, is_kept, may_get_node, destinations }
+    }
+}
 
-        Self { movement, block: block.filter(|_| is_blocked), place: needs_place.then(|| surroundings.place_for(pod)) }
+impl PodFacts<'_> {
+    /// A pod that surges holds its own place until its replacement runs.
+    fn place_beside(&self, pod: &TargetPod) -> Place {
+        let staying = self.surroundings.staying.iter().copied().chain([pod]).collect::<Vec<_>>();
+        Surroundings { staying: &staying, ..self.surroundings }.place_for(pod)
+    }
+
+    /// The move of a detached pod was agreed to when it began, and a static pod cannot be evicted at all.
+    fn dangers(&self, pod: &TargetPod, final_place: Option<&Place>) -> Vec<Danger> {
+        if !pod.is_active() || pod.is_mirror || pod.detachment.is_some() {
+            return Vec::new();
+        }
+
+        let mut dangers = Vec::new();
+        if let Some(Place::Nowhere(obstacles)) = final_place {
+            dangers.push(Danger::NoNode(obstacles.clone()));
+        }
+        // A pod without a node has begun no work.
+        if pod.node.is_some() {
+            let effective = pod.protections.iter().filter(|one| one.until.is_none_or(|until| self.now < until));
+            dangers.extend(effective.map(|one| Danger::Protected { annotation: one.annotation.clone() }));
+            dangers.extend(pod.is_bare().then_some(Danger::NoController));
+        }
+        if let Some((name, job)) = pod.job.clone().zip(self.job)
+            && job.fails_if_evicting(self.evicted_of_job + 1)
+        {
+            dangers.push(Danger::FailsJob { name, job });
+        }
+        dangers
     }
 }
 

@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -25,8 +24,11 @@ use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::off_target::ExpectedValues;
 use crate::core::eviction::outcome::EvictStopReason;
-use crate::core::eviction::responder_failure::ResponderFailure;
-use crate::core::eviction::surge::route::Route;
+use crate::core::eviction::responder_failure::OnResponderFailure;
+use crate::core::eviction::surge::PodMove;
+use crate::core::eviction::surge::detachment::DeploymentId;
+use crate::core::eviction::surge::route::{Route, SurgePolicy};
+use crate::core::eviction::verdict::Verdict;
 use crate::core::model::pod::{PodUid, Target};
 
 /// Receives the events of one `evict` call.
@@ -50,21 +52,10 @@ pub(crate) struct EvictionRunner<'a, L> {
     pub context: Option<String>,
 }
 
-/// What `--surge` has planned for the pods of Deployments.
+/// How the pods of Deployments move. A pod without a route is simply evicted.
 pub(crate) struct SurgePlan {
     pub(crate) routes: BTreeMap<PodUid, Route>,
     pub(crate) router: Arc<router::Router>,
-}
-
-/// Asks whether these pods follow, although a responder has failed for another one.
-pub(crate) type FailureQuestion =
-    Box<dyn Fn(ResponderFailure, Vec<Box<str>>) -> BoxFuture<'static, bool> + Send + Sync>;
-
-/// What becomes of the other pods of a workload after a responder has failed.
-pub(crate) enum OnResponderFailure {
-    Continue,
-    Stop,
-    Ask(FailureQuestion),
 }
 
 /// The pods to evict, and how.
@@ -84,8 +75,24 @@ pub(crate) struct EvictionSpec {
     pub on_responder_failure: OnResponderFailure,
     /// The targets that are left alone, with the reason.
     pub refused: BTreeMap<PodUid, String>,
+    /// Empty if the caller has chosen the pods by other rules.
+    pub verdicts: BTreeMap<PodUid, Verdict>,
     /// When to withdraw the evictions that have not finished.
     pub deadline: Option<Instant>,
     /// Stop requests, such as signals.
     pub stops: mpsc::UnboundedReceiver<EvictStopReason>,
+}
+
+impl EvictionSpec {
+    fn surge_policy(&self) -> Option<SurgePolicy> {
+        self.surge.as_ref().map(|surge| surge.router.policy)
+    }
+
+    fn new_move(&self, pod: &PodUid, deployment: DeploymentId) -> PodMove {
+        let may_get_node = self.verdicts.get(pod).is_some_and(|verdict| verdict.may_get_node);
+
+        let mut pod_move = PodMove::new(deployment);
+        pod_move.node_wait.is_short = self.surge_policy() == Some(SurgePolicy::WhereNeeded) && !may_get_node;
+        pod_move
+    }
 }

@@ -15,7 +15,7 @@ use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
-use crate::core::eviction::responder_failure::ResponderFailure;
+use crate::core::eviction::responder_failure::ResponderHealth;
 use crate::core::eviction::surge::PodMove;
 use crate::core::model::suggestion::{Suggestion, hint};
 
@@ -54,11 +54,11 @@ pub(super) struct PodSlot {
     pub last_event: Option<PodEvent>,
     /// Kept after the pod is gone. `None` until it has been seen.
     pub workload: Option<Scope>,
-    pub responder_failure: Option<ResponderFailure>,
+    pub responders: ResponderHealth,
 }
 
 impl PodSlot {
-    pub(super) const fn new(eviction: PodEviction) -> Self {
+    pub(super) fn new(eviction: PodEviction) -> Self {
         Self {
             eviction,
             is_writing: false,
@@ -74,7 +74,7 @@ impl PodSlot {
             budgets_polled_at: None,
             last_event: None,
             workload: None,
-            responder_failure: None,
+            responders: ResponderHealth::default(),
         }
     }
 
@@ -160,7 +160,8 @@ impl PodSlot {
         let responders = responders.filter(|responder| &*responder.name != EVICTOR).cloned().collect();
         PodResult {
             is_irreplaceable: false,
-            responder_failure: self.responder_failure.clone(),
+            is_stranded: false,
+            responder_failure: self.responders.failure.clone(),
             namespace: None,
             name,
             uid,

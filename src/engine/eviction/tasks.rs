@@ -15,6 +15,7 @@ use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
+use crate::core::eviction::responder_failure::OnResponderFailure;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::{PodUid, Target};
 use crate::engine::rollout::request::PodEvictor;
@@ -51,7 +52,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 tokio::select! { () = tokio::time::sleep(DISCOVERY_RETRY) => {}, _ = stops.recv() => return }
             };
             let spec = EvictionSpec {
-                on_responder_failure: super::OnResponderFailure::Continue,
+                on_responder_failure: OnResponderFailure::Continue,
                 targets: vec![target],
                 // Do not start in drive mode: its permissions are needed only if no controller responds.
                 mode: Mode::detect(is_served),
@@ -60,6 +61,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 nodes: Vec::new(),
                 surge: None,
                 refused: [].into(),
+                verdicts: [].into(),
                 max_unavailable: None,
                 deadline: None,
                 stops,

@@ -171,7 +171,6 @@ fn watch_warning(change: &WatchEvent<Assignment>, last_error: &mut Option<String
 fn add_to_totals(totals: &mut ResponderTotals, state: Option<ResponderTaskState>, pod: String) {
     match state {
         Some(ResponderTaskState::Done) => totals.done += 1,
-        Some(ResponderTaskState::Declined) => totals.declined += 1,
         Some(ResponderTaskState::Stopped) => totals.stopped += 1,
         Some(ResponderTaskState::Started | ResponderTaskState::Working | ResponderTaskState::Retrying) => {
             totals.unfinished.push(pod);

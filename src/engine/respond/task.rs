@@ -226,11 +226,10 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
     }
 
     fn on_hook_finished(&self, task: &mut ResponderTask, result: &HookResult) -> ResponderTaskState {
-        task.on_hook_finished(result.outcome, &result.message, self.responder.clock.now());
+        task.on_hook_finished(result.outcome, &result.status, self.responder.clock.now());
         let state = match result.outcome {
             HookOutcome::Done => ResponderTaskState::Done,
-            HookOutcome::Retry => ResponderTaskState::Retrying,
-            HookOutcome::Declined => ResponderTaskState::Declined,
+            HookOutcome::Retry | HookOutcome::Failed => ResponderTaskState::Retrying,
         };
         self.emit(state, task.message());
         state

@@ -215,6 +215,9 @@ fn next_step(command: Suggestion) -> Hint {
     if command.purpose == Purpose::WithoutSurge {
         return hint!["to evict without a surge, which may cause downtime: ", command];
     }
+    if command.purpose == Purpose::Force {
+        return hint!["to evict anyway: ", command];
+    }
     command.into()
 }
 
@@ -246,12 +249,16 @@ fn responder_line(responder: &ResponderView) -> Option<Line> {
 
 pub(super) fn headline(result: &EvictResult) -> String {
     let mut failures = result.responder_failures();
-    let Some(first) = failures.next() else { return counts(result) };
+    let Some(first) = failures.next() else {
+        let is_stranded = result.pods.iter().any(|pod| pod.is_stranded);
+        return counts(result) + if is_stranded { ", but a replacement cannot be scheduled" } else { "" };
+    };
     let more = match failures.count() {
         0 => String::new(),
         count => format!("; a responder also failed for {}", text::plural(count, "other pod")),
     };
-    format!("{}, but {}{more}", counts(result), text::sanitize(&first.to_string()))
+    let conjunction = if result.outcome == Outcome::NotEvicted { ";" } else { ", but" };
+    format!("{}{conjunction} {}{more}", counts(result), text::sanitize(&first.to_string()))
 }
 
 /// How many pods were evicted, and why the command stopped early. A terminating pod counts as evicted.

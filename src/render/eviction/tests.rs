@@ -100,6 +100,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         pods: pods
             .map(|(name, outcome)| PodResult {
                 is_irreplaceable: false,
+                is_stranded: false,
                 responder_failure: None,
                 namespace: None,
                 name: name.into(),
@@ -235,6 +236,7 @@ fn an_unresponsive_responder_is_reported() {
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult {
             is_irreplaceable: false,
+            is_stranded: false,
             responder_failure: None,
             namespace: None,
             name: "db-0".into(),
@@ -289,7 +291,7 @@ fn the_summary_keeps_failed_responders_and_warnings() {
     let Some((now, Event::Result(mut result))) = eviction_events().pop() else { panic!("the result is last") };
     result.pods.truncate(1);
     result.pods[0].responders = vec![
-        responder("acme.io/backup", 2000, ResponderState::Completed, "declined with exit status: 127"),
+        responder("acme.io/backup", 2000, ResponderState::Completed, "done"),
         responder("acme.io/drain", 1000, ResponderState::Interrupted, "half way"),
     ];
     (result.outcome, result.warnings) = (Outcome::Evicted, vec!["cannot schedule db-0: no node fits".to_owned()]);

@@ -51,16 +51,16 @@ fn responder_activations(events: &[Value]) -> Vec<(String, String)> {
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "respond");
     start_web(&ns, 3);
-    // The first hook succeeds if it gets the pod's UID. The second declines, which does not stop the eviction.
+    // The first hook succeeds if it gets the pod's UID. The second fails, and the user wants the deletion anyway.
     let first = start_responder(&ns, FIRST, "echo working; sleep 0.5; test -n \"$KAPR_POD_UID\"");
-    let second = start_responder(&ns, SECOND, "exit 3");
+    let second = start_responder(&ns, SECOND, "false || true");
     let evicted = ns.kapr(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]).expect(0);
     assert_eq!(evicted.result()["pods"].as_array().unwrap().len(), 3, "{}", evicted.stdout);
     for running in [&first, &second] {
         running.signal("TERM");
     }
     let (first, second) = (first.wait().expect(143), second.wait().expect(143));
-    assert_eq!((&first.result()["done"], &second.result()["declined"]), (&json!(3), &json!(3)));
+    assert_eq!((&first.result()["done"], &second.result()["done"]), (&json!(3), &json!(3)));
 
     let events = evicted.events();
     let activations = responder_activations(&events);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::cli::environment::Stream;
 use kapr::sandbox::{DenyRule, Fault, PROMETHEUS_SERVICE, PrometheusMode};
 use rstest::rstest;
 use serde_json::{Value, json};

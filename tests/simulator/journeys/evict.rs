@@ -95,12 +95,17 @@ async fn budgets_and_single_replicas_are_named() {
 
     journey.apply("Three workloads get budgets.", &budgets.join("\n---\n")).await;
     journey.decline("evict deployment web api cart", 0).await;
-    journey.kapr("evict deploy/web --yes --timeout=10s", 5).await;
+    journey.kapr("evict deploy/web --surge=false --yes --timeout=10s", 5).await;
 
-    journey.note("`evict deploy/cache --mode=request` is killed, in a cluster without an eviction controller.");
-    tokio::time::timeout(Duration::from_secs(5), journey.spawn("evict deploy/cache --mode=request", "y\n"))
-        .await
-        .unwrap_err();
+    journey.note(
+        "`evict deploy/cache --surge=false --mode=request` is killed, in a cluster without an eviction controller.",
+    );
+    tokio::time::timeout(
+        Duration::from_secs(5),
+        journey.spawn("evict deploy/cache --surge=false --mode=request", "y\n"),
+    )
+    .await
+    .unwrap_err();
     for line in ["status", "status deploy/cache", "status -A"] {
         journey.kapr(line, 0).await;
         assert_eq!(journey.json(line).await["evictions"][0]["requesters"][0], "kapr.dev/cli");
@@ -120,7 +125,8 @@ async fn a_job_is_resized_because_an_eviction_would_fail_it() {
         job("index", rule),
     ])
     .await;
-    journey.decline("evict -l team=search", 0).await;
+    journey.kapr("evict -l team=search", 7).await;
+    journey.decline("evict -l team=search --force", 0).await;
     journey.kapr("evict job/index --dry-run=server", 0).await;
 
     journey.kapr("rollout job/import --limits=memory=160Mi --yes", 0).await;
@@ -129,7 +135,8 @@ async fn a_job_is_resized_because_an_eviction_would_fail_it() {
     journey.kapr("export job/import --format=recommendation > shop.yaml", 0).await;
     journey.kapr("plan -f shop.yaml --exit-code", 0).await;
 
-    journey.kapr("evict job/import --yes", 0).await;
+    journey.kapr("evict job/import --yes", 7).await;
+    journey.kapr("evict job/import --yes --force", 0).await;
     journey.settle().await;
     assert_eq!(
         journey.sandbox.view().get("jobs", "shop", "import").unwrap()["status"]["conditions"][0]["type"],

@@ -48,8 +48,6 @@ pub(crate) enum ResponderTaskState {
     #[serde(rename = "Resting")]
     Retrying,
     Done,
-    /// The hook failed; the next responder becomes active.
-    Declined,
     /// The hook was stopped: the responder is no longer active, or the process is shutting down.
     Stopped,
 }
@@ -59,7 +57,6 @@ pub(crate) enum ResponderTaskState {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ResponderTotals {
     pub done: usize,
-    pub declined: usize,
     pub stopped: usize,
     /// `NAMESPACE/NAME` of the pods for which this responder is still active, with no process serving them.
     #[serde(rename = "left")]

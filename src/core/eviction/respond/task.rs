@@ -9,7 +9,7 @@ use crate::core::base::backoff::Backoff;
 use crate::core::base::time::{after, elapsed};
 use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
 use crate::core::eviction::write::ResponderReport;
-use crate::core::record::stored_text::responders::is_failure_report;
+use crate::core::record::stored_text::responders::FailureReport;
 
 /// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
@@ -28,10 +28,10 @@ const MAX_COMPLETION_AGE: Duration = Duration::from_secs(20);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HookOutcome {
     Done,
-    /// Temporary failure; retry.
+    /// The hook asks to be run again later.
     Retry,
-    /// Permanent failure; the next responder becomes active.
-    Declined,
+    /// It is run again too, and the requester learns of the failure.
+    Failed,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,6 +80,8 @@ pub(crate) struct ResponderTask {
     message: String,
     /// Whether `message` is a line that the hook printed.
     is_message_from_hook: bool,
+    /// The report of the last run, if that has failed. It starts the status message until another run ends.
+    failure: Option<String>,
     /// The expected completion time.
     expected_at: Option<Timestamp>,
     /// The last report that the API server accepted.
@@ -109,6 +111,7 @@ impl ResponderTask {
             attempt: 0,
             message: message.to_owned(),
             is_message_from_hook: false,
+            failure: None,
             last_report: None,
             reported_at: Vec::new(),
             report_failures: 0,
@@ -144,7 +147,10 @@ impl ResponderTask {
         let heartbeat_at = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT_INTERVAL);
         let has_changed = last_report.message != report.message || last_report.expected_at != report.expected_at;
         let first_of_burst = self.reported_at.len().checked_sub(REPORT_BURST);
-        let rate_limit_ends = first_of_burst.map(|index| after(self.reported_at[index], REPORT_WINDOW));
+        // The requester counts the failures, and the backoff keeps them rare.
+        let has_new_failure = self.failure.as_ref().is_some_and(|failure| !last_report.message.starts_with(failure));
+        let rate_limit_ends =
+            first_of_burst.filter(|_| !has_new_failure).map(|index| after(self.reported_at[index], REPORT_WINDOW));
         let report_at = if has_changed { rate_limit_ends.map_or(now, |at| at.min(heartbeat_at)) } else { heartbeat_at };
         if report_at <= now {
             return ResponderAction::Report(report);
@@ -185,7 +191,10 @@ impl ResponderTask {
             // The API server rejects a time in the past.
             expected_at: self.expected_at.filter(|at| completed_at.is_none() && *at > now),
             completed_at,
-            message: self.message.clone(),
+            message: match &self.failure {
+                Some(failure) if self.is_message_from_hook => format!("{failure}; now: {}", self.message),
+                Some(_) | None => self.message.clone(),
+            },
         }
     }
 
@@ -230,21 +239,22 @@ impl ResponderTask {
         }
     }
 
-    /// Handles the end of a hook run. `message` explains a failure.
-    pub(crate) fn on_hook_finished(&mut self, outcome: HookOutcome, message: &str, now: Timestamp) {
-        self.hook = match outcome {
-            HookOutcome::Done | HookOutcome::Declined => HookState::Finished { at: now },
-            HookOutcome::Retry => {
-                let delay = HOOK_BACKOFF.delay(self.attempt.saturating_sub(1));
-                HookState::BackingOff { until: after(now, delay) }
+    /// Handles the end of a hook run. `status` is how a run that is not done has ended.
+    pub(crate) fn on_hook_finished(&mut self, outcome: HookOutcome, status: &str, now: Timestamp) {
+        let attempt = self.attempt;
+        self.failure = (outcome == HookOutcome::Failed).then(|| FailureReport { status, attempt }.message());
+
+        if outcome == HookOutcome::Done {
+            self.hook = HookState::Finished { at: now };
+            if !self.is_message_from_hook {
+                "done".clone_into(&mut self.message);
             }
-        };
-        if outcome != HookOutcome::Done {
-            message.clone_into(&mut self.message);
-            self.is_message_from_hook = false;
-        } else if !self.is_message_from_hook || is_failure_report(&self.message) {
-            "done".clone_into(&mut self.message);
+            return;
         }
+
+        self.hook = HookState::BackingOff { until: after(now, HOOK_BACKOFF.delay(attempt.saturating_sub(1))) };
+        self.message = self.failure.clone().unwrap_or_else(|| format!("not done yet: {status} (attempt {attempt})"));
+        self.is_message_from_hook = false;
     }
 
     /// Records that the hook was stopped because the responder is no longer active.

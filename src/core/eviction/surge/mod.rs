@@ -1,4 +1,4 @@
-//! `evict --surge`: moves a Deployment's pod by starting its replacement first.
+//! A surge moves a Deployment's pod by starting its replacement first.
 //!
 //! | the pod is | its eviction is | next |
 //! |---|---|---|
@@ -245,7 +245,11 @@ impl PodMove {
         now: Timestamp,
     ) -> Option<Route> {
         let seconds = replicas.progress_deadline().as_secs();
-        let reason = format!("no replacement within the progress deadline of {seconds}s: {}", replicas.obstacle);
+        let reason = if self.node_wait.ends_at().is_some() {
+            format!("its replacement finds no room: {}", replicas.obstacle)
+        } else {
+            format!("no replacement within the progress deadline of {seconds}s: {}", replicas.obstacle)
+        };
         if replicas.is_unschedulable {
             if policy == SurgePolicy::Preferred && replicas.ready > 0 {
                 return Some(Route::Evict(format!("it has {reason}")));
@@ -257,7 +261,8 @@ impl PodMove {
     }
 
     pub(crate) fn requeue_at(&self) -> Option<Timestamp> {
-        self.creation.next_check.into_iter().chain(self.node_wait.report_at()).min()
+        let end_of_wait = self.node_wait.ends_at().filter(|_| self.is_under_way() && self.plan != MovePlan::NoNode);
+        [self.creation.next_check, self.node_wait.report_at(), end_of_wait].into_iter().flatten().min()
     }
 
     pub(crate) fn extra_pod(&self, eviction: &PodEviction) -> ExtraPods {
@@ -370,12 +375,14 @@ impl PodMove {
         if is_queued {
             self.node_wait.observe(replicas.is_unschedulable && !is_replaced, now);
         }
+        let is_overdue =
+            elapsed(since, now) >= replicas.progress_deadline() || self.node_wait.ends_at().is_some_and(|at| at <= now);
         match eviction.desired {
             DesiredEviction::Queued if is_replaced => return MoveStep::Evict,
             DesiredEviction::Queued if self.plan == MovePlan::PlainEviction => {
                 return self.undo(pod, detachment, replicas);
             }
-            DesiredEviction::Queued if elapsed(since, now) >= replicas.progress_deadline() => return MoveStep::Overdue,
+            DesiredEviction::Queued if is_overdue => return MoveStep::Overdue,
             // An earlier process has left a request, on which the cluster may act at any time.
             DesiredEviction::Queued if requesters.kapr && replicas.deployment.is_some() => {
                 eviction.withdraw(&format!("its replacement has not stayed ready: {}", replicas.obstacle), now);

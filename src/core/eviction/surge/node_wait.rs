@@ -9,8 +9,13 @@ use crate::core::base::time::after;
 /// After this time, the user learns how to do without a new node.
 const PATIENCE: Duration = Duration::from_mins(1);
 
+/// Enough for a pod that is terminating to free its room, in most cases.
+const SHORT_WAIT: Duration = Duration::from_secs(15);
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeWait {
+    /// Nobody has asked for this surge, and no autoscaler will add a node.
+    pub is_short: bool,
     since: Option<Timestamp>,
     is_reported: bool,
 }
@@ -24,8 +29,12 @@ impl NodeWait {
         self.since.is_some()
     }
 
+    pub(super) fn ends_at(&self) -> Option<Timestamp> {
+        self.since.filter(|_| self.is_short).map(|since| after(since, SHORT_WAIT))
+    }
+
     pub(super) fn report_at(&self) -> Option<Timestamp> {
-        self.since.filter(|_| !self.is_reported).map(|since| after(since, PATIENCE))
+        self.since.filter(|_| !self.is_reported && !self.is_short).map(|since| after(since, PATIENCE))
     }
 
     /// True once.

@@ -1,4 +1,4 @@
-//! How a Deployment's pod moves under `--surge`.
+//! How a Deployment's pod moves if its replacement is to start first.
 //!
 //! A surge runs one extra pod for a while, and takes the old pod out of its ReplicaSet. That is not safe for every
 //! workload. [`SurgeFacts`] collects what could be in the way, and [`SurgeFacts::route`] decides. The dry run, the
@@ -6,7 +6,7 @@
 //! because the facts may have changed since the prompt.
 //!
 //! For example, the strategy `Recreate` says that two copies of a pod must not run together. Such a pod stays where it
-//! is, or is evicted without a surge under `--surge=preferred`.
+//! is under `--surge`, and is otherwise evicted without a surge.
 
 use serde_json::Value;
 
@@ -16,14 +16,17 @@ use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::detachment::DeploymentId;
 use crate::core::model::pod::POD_TEMPLATE_HASH;
 
-pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
+pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// What becomes of a pod that cannot surge.
+/// Which pods surge, and what becomes of one that cannot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SurgePolicy {
-    /// It stays.
+    /// Only the pods that would have downtime or be blocked for good. One that cannot surge is evicted, but one whose
+    /// extra pod finds no room stays.
+    WhereNeeded,
+    /// All pods of Deployments. One that cannot surge stays.
     Required,
-    /// It is evicted.
+    /// All pods of Deployments. One that cannot surge is evicted.
     Preferred,
 }
 
@@ -66,13 +69,21 @@ impl SurgePolicy {
     pub(crate) const fn without_surge(self, reason: String) -> Route {
         match self {
             Self::Required => Route::Stay(reason),
+            Self::WhereNeeded | Self::Preferred => Route::Evict(reason),
+        }
+    }
+
+    /// For a pod that might surge at another time: its quota is full, or a read has failed.
+    pub(crate) const fn without_surge_now(self, reason: String) -> Route {
+        match self {
+            Self::WhereNeeded | Self::Required => Route::Stay(reason),
             Self::Preferred => Route::Evict(reason),
         }
     }
 }
 
 pub(crate) fn stay_message(reason: &str) -> String {
-    format!("--surge cannot move it, because {reason}")
+    format!("it cannot surge, because {reason}")
 }
 
 /// What decides about one pod.

@@ -1,10 +1,11 @@
-//! Each kind of owner against each obstacle, with and without `--surge`.
+//! Each kind of owner against each obstacle, with and without `--surge`, and with and without the user's consent.
 
 use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::core::eviction::places::{BoundVolume, Obstacle};
+use crate::core::eviction::danger::Protection;
+use crate::core::eviction::places::{BoundVolume, HostPort, Obstacle};
 use crate::core::eviction::surge::detachment::DeploymentId;
 use crate::core::eviction::surge::route::{SurgeFacts, SurgePolicy};
 use crate::core::eviction::tests::harness;
@@ -31,6 +32,9 @@ struct Scene {
     others: Vec<TargetPod>,
     budgets: Vec<BudgetView>,
     is_complete: bool,
+    is_autoscaled: bool,
+    job: JobView,
+    accepts_danger: bool,
 }
 
 fn node(name: &str, zone: &str) -> Value {
@@ -54,14 +58,18 @@ impl Scene {
         };
         let job = (owner == Owner::Job).then(|| "backup".into());
         let labels = [("app".to_owned(), "web".to_owned())].into();
+        let direct_controller_uid = (owner != Owner::Nobody).then(|| "uid".into());
         Self {
-            pod: TargetPod { controller, job, labels, ..harness::pod(&[]) },
+            pod: TargetPod { direct_controller_uid, controller, job, labels, ..harness::pod(&[]) },
             nodes: vec![node("node-1", "a"), node("node-2", "b")],
             emptied: vec!["node-1".to_owned()],
             volumes: Vec::new(),
             others: Vec::new(),
             budgets: Vec::new(),
             is_complete: true,
+            is_autoscaled: false,
+            job: JobView { backoff_limit: 6, ..JobView::default() },
+            accepts_danger: true,
         }
     }
 
@@ -78,8 +86,18 @@ impl Scene {
             emptied: &self.emptied,
             volumes: &self.volumes,
             staying: &self.others.iter().collect::<Vec<_>>(),
+            is_autoscaled: self.is_autoscaled,
         };
-        Verdict::of(&self.pod, &PodFacts { route: route.as_ref(), refusal: None, budgets: &self.budgets, surroundings })
+        let facts = PodFacts {
+            route: route.as_ref(),
+            budgets: &self.budgets,
+            surroundings,
+            job: Some(self.job),
+            evicted_of_job: 0,
+            accepts_danger: self.accepts_danger,
+            now: Timestamp::UNIX_EPOCH,
+        };
+        Verdict::of(&self.pod, &facts)
     }
 
     fn select_zone(&mut self, zone: &str) {
@@ -109,12 +127,35 @@ impl Scene {
         self.add_sibling();
     }
 
+    fn be_avoided(&mut self, app: &str) {
+        self.avoid(app);
+        self.pod.constraints.affinity = Value::Null;
+    }
+
+    /// Each as `PORT/PROTOCOL`, or `PORT/PROTOCOL@ADDRESS`.
     fn listen(&mut self, own: &str, of_sibling: &str) {
-        self.pod.constraints.host_ports = vec![of_sibling.to_owned()];
+        let parse = |text: &str| {
+            let (port, address) = text.split_once('@').map_or((text, None), |(port, address)| (port, Some(address)));
+            vec![HostPort { port: port.to_owned(), address: address.map(Into::into) }]
+        };
+        self.pod.constraints.host_ports = parse(of_sibling);
         self.add_sibling();
-        self.pod.constraints.host_ports = vec![own.to_owned()];
+        self.pod.constraints.host_ports = parse(own);
+    }
+
+    fn protect(&mut self, until_second: Option<i64>) {
+        let until = until_second.map(|second| Timestamp::from_second(second).unwrap());
+        self.pod.protections.push(Protection { annotation: "karpenter.sh/do-not-disrupt=true".into(), until });
+    }
+
+    fn autoscaled(&mut self) -> &mut Self {
+        self.is_autoscaled = true;
+        self
     }
 }
+
+const POLICIES: [Option<SurgePolicy>; 4] =
+    [None, Some(SurgePolicy::WhereNeeded), Some(SurgePolicy::Required), Some(SurgePolicy::Preferred)];
 
 /// Each obstacle closes `node-2`, and stands beside its nearest harmless case.
 #[rstest]
@@ -135,20 +176,65 @@ impl Scene {
 #[case::anti_affinity(|scene: &mut Scene| scene.avoid("web"), Some(Obstacle::AntiAffinity))]
 #[case::anti_affinity_to_others(|scene: &mut Scene| scene.avoid("db"), None)]
 #[case::host_port(|scene: &mut Scene| scene.listen("53/TCP", "53/TCP"), Some(Obstacle::HostPort("53/TCP".into())))]
+#[case::avoided_by_another_pod(|scene: &mut Scene| scene.be_avoided("web"), Some(Obstacle::AntiAffinity))]
+#[case::another_pod_avoids_others(|scene: &mut Scene| scene.be_avoided("db"), None)]
+#[case::every_address(|scene: &mut Scene| scene.listen("53/TCP@a", "53/TCP"), Some(Obstacle::HostPort("53/TCP".into())))]
+#[case::another_address(|scene: &mut Scene| scene.listen("53/TCP@a", "53/TCP@b"), None)]
 #[case::another_protocol(|scene: &mut Scene| scene.listen("53/TCP", "53/UDP"), None)]
 fn every_replaced_pod_needs_a_node(#[case] arrange: fn(&mut Scene), #[case] want: Option<Obstacle>) {
     use Owner::{DaemonSet, Deployment, Job, Nobody, Operator, StatefulSet};
     for owner in [Deployment, StatefulSet, DaemonSet, Job, Operator, Nobody] {
-        for policy in [None, Some(SurgePolicy::Required), Some(SurgePolicy::Preferred)] {
+        for policy in POLICIES {
             let mut scene = Scene::of(owner);
             arrange(&mut scene);
 
             match (scene.verdict(policy).place, &want) {
                 (None, _) if [DaemonSet, Nobody].contains(&owner) => {}
-                (Some(Place::Nowhere(obstacles)), Some(want)) if obstacles.contains_key(want) => {}
+                (Some(Place::Nowhere(obstacles)), Some(want)) if obstacles.0.contains_key(want) => {}
                 (Some(Place::Found), None) => {}
                 (place, _) => panic!("{owner:?} with {policy:?}: {place:?}"),
             }
+
+            scene.accepts_danger = false;
+            let is_endangered = owner == Nobody || (want.is_some() && owner != DaemonSet);
+            assert_eq!(scene.verdict(policy).is_kept, is_endangered, "{owner:?} with {policy:?}");
+        }
+    }
+}
+
+/// Each danger stands beside its nearest harmless case. Naming the pod and `--force` are the same consent.
+#[rstest]
+#[case::protected(Owner::Deployment, |scene: &mut Scene| scene.protect(None), true)]
+#[case::protected_for_now(Owner::DaemonSet, |scene: &mut Scene| scene.protect(Some(1)), true)]
+#[case::no_longer_protected(Owner::Deployment, |scene: &mut Scene| scene.protect(Some(0)), false)]
+#[case::no_controller(Owner::Nobody, |_: &mut Scene| (), true)]
+#[case::never_scheduled(Owner::Nobody, |scene: &mut Scene| scene.pod.node = None, false)]
+#[case::terminating(Owner::Nobody, |scene: &mut Scene| scene.pod.deleting_at = Some(Timestamp::UNIX_EPOCH), false)]
+#[case::last_try_of_a_job(Owner::Job, |scene: &mut Scene| scene.job.failed = 6, true)]
+#[case::job_with_a_retry(Owner::Job, |scene: &mut Scene| scene.job.failed = 5, false)]
+#[case::zone_without_a_node(Owner::StatefulSet, |scene: &mut Scene| scene.mount("In", "a"), true)]
+#[case::autoscaled_zone(Owner::StatefulSet, |scene: &mut Scene| scene.autoscaled().mount("In", "a"), false)]
+#[case::autoscaled_pool(Owner::Deployment, |scene: &mut Scene| scene.autoscaled().select_zone("a"), false)]
+#[case::affinity_to_the_node(Owner::Operator, |scene: &mut Scene| scene.autoscaled().require("host", "In", "node-1"), true)]
+#[case::selector_of_the_node(
+    Owner::Deployment,
+    |scene: &mut Scene| scene.autoscaled().pod.constraints.node_selector = [("host".into(), "node-1".into())].into(),
+    true
+)]
+#[case::local_volume(
+    Owner::StatefulSet,
+    |scene: &mut Scene| scene.autoscaled().volumes.push(BoundVolume { claim: "data".into(), nodes: selector("host", "In", "node-1") }),
+    true
+)]
+fn an_endangered_pod_goes_only_by_consent(#[case] owner: Owner, #[case] arrange: fn(&mut Scene), #[case] stays: bool) {
+    for policy in POLICIES {
+        for accepts_danger in [false, true] {
+            let mut scene = Scene { accepts_danger, ..Scene::of(owner) };
+            arrange(&mut scene);
+
+            let verdict = scene.verdict(policy);
+            assert_eq!(!verdict.dangers.is_empty(), stays);
+            assert_eq!(matches!(verdict.movement, Movement::Stays(_)), stays && !accepts_danger, "{policy:?}");
         }
     }
 }

@@ -1,18 +1,28 @@
 //! The messages in the status of an `Eviction`, which has no fields for these facts. The evictor's are worded as in
 //! Kubernetes.
 
-use std::fmt;
+const FAILED: &str = "failed with ";
+const ATTEMPT: &str = " (attempt ";
 
-const DECLINED: &str = "declined with ";
-
-pub(crate) fn failure_report(status: impl fmt::Display) -> String {
-    format!("{DECLINED}{status}")
+/// A failure of the hook of `kapr respond`, which is then retried.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct FailureReport<'a> {
+    /// Such as `exit code 1`. Everyone who may read the `Eviction` sees it, so it has no output of the hook.
+    pub status: &'a str,
+    pub attempt: u32,
 }
 
-pub(crate) fn is_failure_report(message: &str) -> bool {
-    let Some(status) = message.strip_prefix(DECLINED) else { return false };
-    let is_of_process = status.starts_with("exit ") || status.starts_with("signal: ");
-    is_of_process || status.bytes().take_while(u8::is_ascii_digit).count() == 3
+impl<'a> FailureReport<'a> {
+    /// The progress of the next attempt may follow it.
+    pub(crate) fn starting(message: &'a str) -> Option<Self> {
+        let (status, rest) = message.strip_prefix(FAILED)?.split_once(ATTEMPT)?;
+        let (attempt, _) = rest.split_once(')')?;
+        Some(Self { status, attempt: attempt.parse().ok()? })
+    }
+
+    pub(crate) fn message(&self) -> String {
+        format!("{FAILED}{}{ATTEMPT}{})", self.status, self.attempt)
+    }
 }
 
 pub(crate) fn accepted_message(pod: &str) -> String {
@@ -45,14 +55,15 @@ pub(crate) fn rejection_in(message: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use super::FailureReport;
+
     #[rstest::rstest]
-    #[case("declined with exit status: 1: disk full", true)]
-    #[case("declined with exit code: 1", true)]
-    #[case("declined with signal: 11 (SIGSEGV)", true)]
-    #[case("declined with 500 Internal Server Error", true)]
-    #[case("declined with nothing to move", false)]
-    #[case("done", false)]
-    fn the_reports_of_released_responders_are_read(#[case] message: &str, #[case] expected: bool) {
-        assert_eq!(super::is_failure_report(message), expected);
+    #[case("failed with exit code 1 (attempt 2)", Some(2))]
+    #[case("failed with exit code 1 (attempt 2); now: copying (attempt 7)", Some(2))]
+    #[case("failed with nothing to move", None)]
+    #[case("done", None)]
+    fn a_failure_report_is_read(#[case] message: &str, #[case] attempt: Option<u32>) {
+        let expected = attempt.map(|attempt| FailureReport { status: "exit code 1", attempt });
+        assert_eq!(FailureReport::starting(message), expected);
     }
 }

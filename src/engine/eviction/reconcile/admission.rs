@@ -41,7 +41,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let mut queued = queued.collect::<Vec<_>>();
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
-        queued.retain(|(_, uid)| !self.awaits_answer(uid));
+        let failing = self.failing_workloads();
+        queued.retain(|(_, uid)| !failing.contains(&self.pods[uid].workload));
         for (has_request, uid) in queued {
             let unavailable = by_scope.entry(self.scope_of(&uid)).or_insert_with_key(|scope| {
                 self.unavailable_beside(&uid, evicting_by_scope.get(scope).into_iter().flatten())

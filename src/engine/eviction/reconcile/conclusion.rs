@@ -4,8 +4,16 @@ use super::EvictionLoop;
 use crate::cluster::eviction::Lifecycle;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::outcome::{EvictResult, Outcome, conclude};
+use crate::engine::eviction::pod_slot::{PodSlot, Scope};
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    /// Whether the scheduler finds no node for a replacement in the pod's workload, and none will be added.
+    pub(super) fn is_stranded(&self, slot: &PodSlot) -> bool {
+        let Some(Scope::Workload(controller)) = &slot.workload else { return false };
+        let verdict = self.spec.verdicts.get(&slot.eviction.target.uid);
+        verdict.is_some_and(|verdict| !verdict.may_get_node) && self.availability.has_more_unschedulable(controller)
+    }
+
     pub(super) fn conclude(mut self) -> EvictResult {
         let slots = self.eviction_order().filter_map(|uid| self.pods.get(uid));
         let pods = slots.map(|slot| self.pod_result(slot)).collect::<Vec<_>>();

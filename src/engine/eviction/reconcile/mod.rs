@@ -36,7 +36,6 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, PodEvictionOutcome};
 use crate::core::eviction::requester::{DesiredEviction, PodEviction};
-use crate::core::eviction::responder_failure::ResponderFailure;
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::Route;
@@ -65,7 +64,8 @@ struct EvictionLoop<'a, L> {
     budgets_due: Option<Timestamp>,
     replica_poll: ReplicaPoll,
     is_disconnected: bool,
-    failures: responder_failures::Reactions,
+    /// The pods whose responder has failed since the last reaction.
+    new_failures: Vec<PodUid>,
     /// Other pods of the selected workloads on the node that is being emptied.
     arrivals: BTreeSet<Target>,
     /// For each pod that was to surge and is evicted without, the warning that says why.
@@ -104,7 +104,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             if let Some(Route::Surge(deployment) | Route::AlreadyDown(deployment)) =
                 spec.surge.as_ref().and_then(|surge| surge.routes.get(&target.uid))
             {
-                slot.pod_move = Some(PodMove::new(deployment.clone()));
+                slot.pod_move = Some(spec.new_move(&target.uid, deployment.clone()));
             }
             if let Some(message) = spec.refused.get(&target.uid).cloned() {
                 slot.eviction.desired =
@@ -125,7 +125,7 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             budgets_due: None,
             replica_poll: ReplicaPoll::default(),
             is_disconnected: false,
-            failures: responder_failures::Reactions::default(),
+            new_failures: Vec::new(),
             arrivals: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
             stopped: None,
@@ -279,11 +279,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last_event.as_ref());
             let event = slot.with_move(event, replicas.as_ref());
             if slot.last_event.as_ref() != Some(&event) {
-                if slot.responder_failure.is_none()
-                    && let Some(failure) = ResponderFailure::of(&event)
-                {
-                    slot.responder_failure = Some(failure);
-                    self.failures.new.push(uid.clone());
+                if slot.responders.observe(&event) {
+                    self.new_failures.push(uid.clone());
                 }
                 slot.last_event = Some(event.clone());
                 (self.on_event)(now, &Event::Pod(Box::new(event)));
@@ -414,7 +411,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if let Some(detachment) = &pod.detachment
             && self.spec.max_unavailable.is_some()
         {
-            slot.pod_move.get_or_insert_with(|| PodMove::new(detachment.deployment.clone())).start(now);
+            slot.pod_move
+                .get_or_insert_with(|| self.spec.new_move(&pod.target.uid, detachment.deployment.clone()))
+                .start(now);
         }
         if self.spec.mode == Mode::Api {
             // Neither responders nor the limits of the lifecycle API apply in this mode.

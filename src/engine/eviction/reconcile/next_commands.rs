@@ -12,12 +12,10 @@ use crate::core::eviction::surge::PodMove;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
 use crate::core::model::suggestion::Purpose;
 use crate::core::model::suggestion::{Suggestion, hint};
-use crate::engine::eviction::OnResponderFailure;
 use crate::engine::eviction::pod_slot::PodSlot;
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn next_commands(&self) -> Vec<Suggestion> {
-        let policy = self.spec.surge.as_ref().map(|surge| surge.router.policy);
         let mut others = self
             .remaining()
             .filter(|slot| !self.cannot_surge(slot) && !self.spec.refused.contains_key(&slot.eviction.target.uid))
@@ -26,7 +24,15 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if !self.lacks_node() {
             others.retain(|slot| self.is_held_by_failure(slot));
         }
-        self.eviction_of_left_pods().into_iter().chain(self.eviction_of(&others, policy)).collect()
+
+        let policy = self.spec.surge_policy();
+        let endangered = self.remaining().filter(|slot| self.is_kept(slot)).collect::<Vec<_>>();
+        let anyway = self.eviction_of(&endangered, policy).map(|evict| evict.with_purpose(Purpose::Force));
+        [self.eviction_of_left_pods(), self.eviction_of(&others, policy), anyway].into_iter().flatten().collect()
+    }
+
+    fn is_kept(&self, slot: &PodSlot) -> bool {
+        self.spec.verdicts.get(&slot.eviction.target.uid).is_some_and(|verdict| verdict.is_kept)
     }
 
     pub(super) fn report_missing_nodes(&mut self, now: Timestamp) {
@@ -50,7 +56,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn eviction_of_left_pods(&self) -> Option<Suggestion> {
         let left = self.remaining().filter(|slot| self.cannot_surge(slot)).collect::<Vec<_>>();
         // Another surge would wait for a node again.
-        let evict = self.eviction_of(&left, (!self.lacks_node()).then_some(SurgePolicy::Preferred))?;
+        let tries_again = !self.lacks_node() && self.spec.surge_policy() != Some(SurgePolicy::WhereNeeded);
+        let evict = self.eviction_of(&left, tries_again.then_some(SurgePolicy::Preferred))?;
         Some(evict.with_purpose(Purpose::WithoutSurge))
     }
 
@@ -78,10 +85,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn eviction_of(&self, pods: &[&PodSlot], surge: Option<SurgePolicy>) -> Option<Suggestion> {
-        let stops_on_responder_failure = matches!(self.spec.on_responder_failure, OnResponderFailure::Stop)
-            || pods.iter().any(|slot| self.is_held_by_failure(slot));
-        let command =
-            EvictCommand { surge, uses_eviction_api: self.spec.mode == Mode::Api, stops_on_responder_failure };
+        let uses_eviction_api = self.spec.mode == Mode::Api;
+        let command = EvictCommand { surge, uses_eviction_api, on_responder_failure: self.spec.on_responder_failure };
 
         let names = pods.iter().map(|slot| &*slot.eviction.target.name);
         Some(command.for_pods(&self.runner.namespace, names)).filter(Suggestion::has_operands)

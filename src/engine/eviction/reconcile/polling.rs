@@ -46,8 +46,6 @@ pub(super) enum ApiResponse {
     MoveOwners(PodUid, Result<Box<Owners>, ClusterError>),
     Route(PodUid, Result<Route, EngineError>),
     CreationFailure(PodUid, Option<CreationFailure>),
-    /// Whether the user goes on after the failure of a responder of this pod.
-    GoesOn(PodUid, bool),
     DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
@@ -85,7 +83,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
             }
             ApiResponse::MoveOwners(uid, read) => self.on_move_owners(&uid, read, now),
-            ApiResponse::GoesOn(uid, goes_on) => self.on_answer(&uid, goes_on),
             ApiResponse::Route(uid, route) => self.on_route(&uid, route, now),
             ApiResponse::CreationFailure(uid, failure) => self.on_creation_failure(&uid, failure.as_ref(), now),
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),

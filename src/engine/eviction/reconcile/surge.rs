@@ -156,7 +156,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn surge_policy(&self) -> SurgePolicy {
-        self.spec.surge.as_ref().map_or(SurgePolicy::Required, |surge| surge.router.policy)
+        self.spec.surge_policy().unwrap_or(SurgePolicy::Required)
     }
 
     fn read_creation_failure(&mut self, uid: &PodUid, replica_set: Box<str>) {
@@ -179,7 +179,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if let Some(reason) =
             pod_move.on_creation_failure(failure, others.unwrap_or(ExtraPods::Never), pod, eviction, now)
         {
-            self.follow(uid, &self.surge_policy().without_surge(reason), now);
+            self.follow(uid, &self.surge_policy().without_surge_now(reason), now);
         }
     }
 
@@ -236,6 +236,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let mut result = slot.result(&self.runner.namespace, self.spec.mode);
         result.is_irreplaceable = self.surge_policy() == SurgePolicy::Preferred
             && slot.pod_move.as_ref().is_some_and(PodMove::is_irreplaceable);
+        result.is_stranded = slot.is_evicted() && self.is_stranded(slot);
 
         let pod = self.cache.observe(&slot.eviction.target, self.runner.clock.now()).pod;
         if let PodEvictionOutcome::NotEvicted { message } | PodEvictionOutcome::Refused { message } =

@@ -24,7 +24,7 @@ fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {
     let pods = ns.start(&deployment("web", 2), 2);
     ns.apply(&budget(2));
     let pod = format!("pod/{}", pods[0].name);
-    let mut running = ns.spawn(&["evict", &pod, "--mode=api", "--yes", "-o=json"]);
+    let mut running = ns.spawn(&["evict", &pod, "--mode=api", "--surge=false", "--yes", "-o=json"]);
     let blocked = running.wait_event("the budget", |event| event["blocked"]["budgets"][0]["healthy"] == 2);
     let budget = &blocked["blocked"]["budgets"][0];
     assert_eq!((&budget["healthy"], &budget["needed"], &budget["allowed"]), (&json!(2), &json!(2), &json!(0)));

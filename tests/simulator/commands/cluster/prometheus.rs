@@ -1,6 +1,5 @@
 //! The Prometheus problems for which `rollout` refuses to start.
 
-use kapr::sandbox::PROMETHEUS_SERVICE;
 use rstest::rstest;
 
 use super::{assert_contains, roll_out, unwrapped, web};

@@ -11,8 +11,8 @@ use crate::simulation::paused_runtime;
 
 fn permissions_of(row: &Row) -> Vec<Permission> {
     let features: &[RbacFeature] = match row.line.split(' ').next().unwrap() {
-        "evict" if row.line.contains("--surge") => &[RbacFeature::Evict, RbacFeature::Surge],
-        "evict" | "respond" => &[RbacFeature::Evict],
+        "evict" => &[RbacFeature::Evict, RbacFeature::Surge],
+        "respond" => &[RbacFeature::Evict],
         "adopt" => &[RbacFeature::Rollout, RbacFeature::Adopt],
         "persist" => &[RbacFeature::Rollout, RbacFeature::Persist],
         _ => &[RbacFeature::Rollout],

@@ -78,7 +78,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     let min_ready_pods = track_min_ready_pods(&shop);
     shop.delete(&format!("pods/{}", pods[1])).await;
 
-    let output = shop.kapr(&format!("{EVICT} {} --mode drive", pods[0])).await.succeeds();
+    let output = shop.kapr(&format!("{EVICT} {} --mode drive --surge=false", pods[0])).await.succeeds();
     assert_eq!(min_ready_pods.load(Ordering::Relaxed), 1);
     assert_eq!(notices(&output), ["waiting for ready pods before the next eviction: 1 of 2 ready"]);
 }

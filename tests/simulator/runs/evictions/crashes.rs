@@ -84,7 +84,8 @@ async fn request_mode_recovers_a_crashed_driver() {
         let shop = single_pod(1).version(Version::V1_38).start().await;
         assert!(crashes_at(&shop, CrashPoint::After(write), "web-0").await, "{write}");
 
-        let rerun = timeout(Duration::from_mins(21), spawn_eviction(&shop, "web-0").end());
+        let rerun =
+            timeout(Duration::from_mins(21), spawn_eviction(&shop, "web-0 --on-responder-failure=continue").end());
         let output = rerun.await.expect("the command ends").succeeds();
         assert_eq!(output.events_of("Started")[0]["mode"], "request");
         assert_eq!(output.result()["outcome"], "Evicted", "{write}");

@@ -14,7 +14,7 @@ use crate::command_line::{items, text};
 async fn two_silent_responders_take_forty_minutes() {
     let shop = single_pod(2).start().await;
     let started = shop.clock.now();
-    let output = shop.kapr(&format!("{EVICT} web-0 --mode drive")).await.succeeds();
+    let output = shop.kapr(&format!("{EVICT} web-0 --mode drive")).await.exits_with(8);
 
     let evicting = output.events_of("Pod").into_iter().find(|pod| pod["state"] == "Evicting").unwrap();
     // Times are stored in whole seconds.
@@ -47,7 +47,7 @@ async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
     evict.run_for(Duration::from_mins(1)).await;
     shop.patch_object("pods/web-0", &json!({"metadata": {"labels": {"app": "other"}}})).await;
 
-    assert_eq!(evict.end().await.succeeds().result()["outcome"], "Evicted");
+    assert_eq!(evict.end().await.exits_with(8).result()["outcome"], "Evicted");
     assert!(shop.list("pods").is_empty(), "the pod is still running");
 }
 

@@ -108,7 +108,7 @@ async fn withdraw(shop: &Shop) {
 async fn two_responders_run_in_order() {
     let shop = requested_eviction().await;
     let mut first = respond(&shop, FIRST, HOOK);
-    let mut second = respond(&shop, SECOND, "exit 1");
+    let mut second = respond(&shop, SECOND, "test $KAPR_ATTEMPT = 2");
     second.during(run_until_turn(&mut first, "Working")).await;
     // Heartbeats extend the limit of 20 minutes.
     second.during(first.run_for(Duration::from_mins(30))).await;
@@ -116,14 +116,15 @@ async fn two_responders_run_in_order() {
 
     release_hooks(&shop);
     second.during(run_until_turn(&mut first, "Done")).await;
-    first.during(run_until_turn(&mut second, "Declined")).await;
+    first.during(run_until_turn(&mut second, "Done")).await;
     let eviction = shop.until("the evictor has finished", |view| has_condition(view, "TargetEvicted"));
     first.during(second.during(eviction)).await;
     assert_eq!(responder_states(&shop.sandbox.view()), ["Completed"; 3]);
 
     let first = stop_after_one(first, "done").await;
-    let second = stop_after_one(second, "declined").await;
+    let second = stop_after_one(second, "done").await;
     assert_eq!(turns(&first), ["Begun", "Working", "Done"]);
+    assert_eq!(turns(&second), ["Begun", "Resting", "Begun", "Done"]);
     assert_eq!([warnings(&first), warnings(&second)].concat(), [""; 0]);
     assert_eq!(shop.list("pods"), [] as [Value; 0]);
     assert_eq!(rejections(&shop, &[409, 422]), [""; 0]);

@@ -18,7 +18,7 @@ async fn pod_that_stops_in(seconds: u64) -> Shop {
 }
 
 fn evict_in(mode: &str) -> String {
-    format!("{EVICT} deployment/web --timeout 15s --mode {mode}")
+    format!("{EVICT} deployment/web --surge=false --timeout 15s --mode {mode}")
 }
 
 #[rstest]

@@ -92,17 +92,35 @@ fn an_expected_line_sets_the_expected_completion_time() {
 
 #[test]
 fn completion_is_retried_until_it_is_stored() {
-    for (outcome, message) in [(HookOutcome::Done, "done"), (HookOutcome::Declined, "declined: too big")] {
-        let mut task = running_task();
-        task.on_hook_finished(outcome, "declined: too big", at(30));
-        assert!(task.has_unreported_completion());
-        task.on_report_failed(at(30));
-        assert_eq!(task.next(at(30)), ResponderAction::Wait { until: Some(at(30) + Duration::from_millis(500)) });
-        let completion = store_report(&mut task, 31).unwrap();
-        assert_eq!((completion.completed_at, completion.message.as_str()), (Some(at(30)), message));
-        assert!(!task.has_unreported_completion());
-        assert_eq!(task.next(at(31)), ResponderAction::Wait { until: None });
+    let mut task = running_task();
+    task.on_hook_finished(HookOutcome::Done, "", at(30));
+    assert!(task.has_unreported_completion());
+    task.on_report_failed(at(30));
+    assert_eq!(task.next(at(30)), ResponderAction::Wait { until: Some(at(30) + Duration::from_millis(500)) });
+
+    let completion = store_report(&mut task, 31).unwrap();
+    assert_eq!((completion.completed_at, completion.message.as_str()), (Some(at(30)), "done"));
+    assert!(!task.has_unreported_completion());
+    assert_eq!(task.next(at(31)), ResponderAction::Wait { until: None });
+}
+
+#[test]
+fn neither_the_rate_limit_nor_later_progress_hides_a_failure() {
+    let mut task = running_task();
+    for line in ["1 of 9", "2 of 9", "3 of 9"] {
+        task.on_output(line, at(1));
+        store_report(&mut task, 1);
     }
+
+    task.on_hook_finished(HookOutcome::Failed, "exit code 1", at(2));
+    let report = store_report(&mut task, 2).unwrap();
+    assert_eq!((report.completed_at, report.message.as_str()), (None, "failed with exit code 1 (attempt 1)"));
+
+    task.on_hook_started();
+    task.on_output("1 of 9", at(8));
+    assert_eq!(store_report(&mut task, 70).unwrap().message, "failed with exit code 1 (attempt 1); now: 1 of 9");
+    task.on_hook_finished(HookOutcome::Done, "", at(71));
+    assert_eq!(store_report(&mut task, 71).unwrap().message, "1 of 9");
 }
 
 #[test]
@@ -112,12 +130,12 @@ fn a_delayed_completion_uses_the_current_time() {
     assert_eq!(store_report(&mut task, 100).unwrap().completed_at, Some(at(100)));
 }
 
-#[test]
-fn temporary_failures_back_off_exponentially() {
+#[rstest::rstest]
+fn retries_back_off_exponentially(#[values(HookOutcome::Retry, HookOutcome::Failed)] outcome: HookOutcome) {
     let mut task = running_task();
     let mut now = 0;
     for (attempt, delay) in [(2, 5), (3, 10), (4, 20)] {
-        task.on_hook_finished(HookOutcome::Retry, "temporary failure", at(now));
+        task.on_hook_finished(outcome, "exit code 75", at(now));
         while store_report(&mut task, now).is_some() {}
         assert!(matches!(task.next(at(now + delay - 1)), ResponderAction::Wait { .. }));
         now += delay;
