@@ -7,7 +7,7 @@
 //! - A `rollback` after the manifest was printed ends the Job's work on that workload, even if another user started the
 //!   run. Print a new manifest to try again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use jiff::Timestamp;
@@ -199,6 +199,7 @@ async fn last_rollback(session: &Session, specs: &[RunSpec]) -> Timestamp {
 /// discover it, and its RBAC objects must name the namespace of that Prometheus.
 async fn discover_prometheus(session: &Session, specs: &mut [RunSpec], needs: &[Needs]) -> CommandResult<Vec<String>> {
     let mut notices = Vec::new();
+    let mut unchecked = BTreeMap::<_, Vec<_>>::new();
     for (spec, needs) in specs.iter_mut().zip(needs) {
         if spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some() {
             *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
@@ -215,11 +216,15 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec], needs: &[
             found.map(|found| found.policy.analysis.prometheus).map_err(|error| error.to_string())
         };
         if let Err(reason) = &found {
-            warn(&[format!("{}: metrics will not be checked: {reason}", spec.recommendation.workload)]);
+            unchecked.entry(reason.clone()).or_default().push(spec.recommendation.workload.to_string());
         }
         if found.is_ok() || !spec.policy.queries_prometheus() {
             spec.policy.analysis.prometheus = found.unwrap_or_default();
         }
+    }
+
+    for (reason, workloads) in unchecked {
+        warn(&[format!("{}: metrics will not be checked: {reason}", workloads.join(", "))]);
     }
     Ok(notices)
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::KubeCluster;
-use crate::core::model::pod::current_usage::CurrentUsage;
+use crate::core::model::pod::current_usage::{CurrentUsage, NoUsage};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::effect::CpuQuery;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Assumed until a sample has shown the window, so that one failed read does not end the wait.
+const SHORTEST_WINDOW: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The samples whose window began after the resize. Waits for at most two windows, and not at all without a metrics API.
@@ -17,10 +19,14 @@ pub(super) async fn samples(cluster: &KubeCluster, workload: &WorkloadView, quer
     let began = Instant::now();
     let mut usage = CurrentUsage::default();
     let mut awaited = query.pods.iter().collect::<Vec<_>>();
-    let mut window = Duration::ZERO;
+    let mut window = SHORTEST_WINDOW;
 
     loop {
-        if let Ok(listing) = cluster.usage(workload, READ_TIMEOUT).await {
+        let listing = cluster.usage(workload, READ_TIMEOUT).await;
+        if matches!(listing, Err(NoUsage::NotInstalled | NoUsage::Forbidden)) {
+            return usage;
+        }
+        if let Ok(listing) = listing {
             awaited.retain(|(pod, resized_at)| {
                 let Some(metrics) = listing.of_pod(&workload.reference.namespace, pod) else { return true };
                 window = window.max(metrics.window);

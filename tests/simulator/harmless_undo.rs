@@ -71,6 +71,10 @@ async fn roll_out(shop: &Shop, old: Values, new: Values, ending: Ending, lists_a
         let late_recovery = async { (sleep(Duration::from_secs(5)).await, recovery.await) };
         let line = format!("{line} --resize-timeout 20s");
         tokio::join!(shop.kapr(&line), late_recovery).0.exits_with(3);
+
+        // The denial would also cover the lower amounts of later runs.
+        let started = shop.record_entries().into_iter().rfind(|entry| entry["entry"] == "runStarted").unwrap();
+        shop.kapr(&format!("allow deployment/web {}", started["revision"].as_str().unwrap())).await.succeeds();
     } else {
         shop.kapr(&line).await.succeeds();
     }

@@ -109,7 +109,9 @@ impl Invariant {
             Self::TemplateRestored => "a run that does not persist its values leaves the template as it was",
             Self::NewPodValues => "new pods get exactly the values that were persisted",
             Self::OldManifest => "after adopt, reapplying the old manifest restores the old values",
-            Self::TrialPodIsolated => "a trial pod exists only on request, and is never Ready or controlled",
+            Self::TrialPodIsolated => {
+                "a trial pod exists only on request or for a limit, and is never Ready or controlled"
+            }
             Self::TrialPodFirst => "no live pod or template changes before the trial pod has passed",
             Self::TrialPodDeleted => "no trial pod is left when a run ends",
             Self::StartupVerified => "values that cannot start never pass the startup check and are never kept",

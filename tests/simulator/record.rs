@@ -156,6 +156,7 @@ impl Run {
             "adopting" => self.adopting = (entry["undoes"] != true).then(|| entry["want"]["app"].clone()),
             "replacing" => self.replaces_pod = true,
             "startupPassed" => self.startup_passed = true,
+            "startupSkipped" => self.startup_mode = None,
             "ended" => {
                 self.ended = true;
                 entry["ending"]["outcome"].as_str().unwrap_or_default().clone_into(&mut self.ending);

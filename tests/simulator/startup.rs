@@ -48,7 +48,8 @@ impl Checker {
         };
         let mode =
             self.scenario.policy.verify_startup.or(self.scenario.adopt_flags().and_then(|flags| flags.verify_startup));
-        let problem = if mode != Some(kapr::core::record::startup::StartupMode::Pod) {
+        let sets_limit = self.run.as_ref().is_some_and(|run| run.target["limits"].is_object());
+        let problem = if mode != Some(kapr::core::record::startup::StartupMode::Pod) && !sets_limit {
             "was not requested"
         } else if any(&pod["status"]["conditions"], |condition| {
             condition["type"] == "Ready" && condition["status"] == "True"

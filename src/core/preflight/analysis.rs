@@ -59,8 +59,16 @@ impl PreflightReport {
         Policy {
             pauses_once: self.pauses_once(spec, &policy),
             guards_cpu_limit: self.guards_cpu_limit(spec, &policy),
+            is_trial_optional: self.is_trial_optional(spec),
             ..policy
         }
+    }
+
+    fn is_trial_optional(&self, spec: &RunSpec) -> bool {
+        if let StartDecision::Resume(run) = self.start_decision(spec) {
+            return run.started.policy.is_trial_optional;
+        }
+        self.chosen_startup.is_some() && !spec.policy.verify
     }
 
     /// The metrics API stands in for the analysis of throttling that the run would have with a Prometheus.

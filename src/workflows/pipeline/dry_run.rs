@@ -100,7 +100,10 @@ pub(crate) async fn read_only_preflight(
         report.analysis_check = Err(PreflightError::MetricsUnavailable(error.to_string()));
     }
     if (spec.policy.verify || report.has_default_checks(spec)) && args.dry_run == DryRun::Client {
-        report.input_warnings.push("a client dry run does not show the checks of the run; `plan` does".to_owned());
+        report.safety.startup_warning = None;
+        report
+            .input_warnings
+            .push("a client dry run leaves out the checks and their time; `plan` shows them".to_owned());
     }
     match history {
         Ok(_) if depth == PreflightDepth::Run => {}

@@ -1,14 +1,15 @@
 //! What a run checks without a flag.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kapr::sandbox::{DenyRule, Fault, PROMETHEUS_SERVICE, PrometheusMode};
+use kapr::sandbox::{DenyRule, Fault, PROMETHEUS_SERVICE, Phase, PrometheusMode};
 use rstest::rstest;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::command_line::items;
+use crate::command_line::{items, text};
 use crate::environment::NAMESPACE;
 use crate::world::assertions::assert_contains;
 use crate::world::{Ended, Shop, World};
@@ -234,4 +235,45 @@ async fn a_job_gets_what_its_checks_need(
     let file = objects.iter().find_map(|object| object["data"]["0.yaml"].as_str()).unwrap();
     assert_eq!(serde_saphyr::from_str::<Value>(file).unwrap()["spec"]["policy"]["verify"], verify);
     assert!(!file.contains("127.0.0.1"), "{file}");
+}
+
+#[rstest]
+#[case::by_default("", 0)]
+#[case::asked_for("--verify-startup", 11)]
+#[tokio::test(start_paused = true)]
+async fn a_trial_pod_that_finds_no_node_holds_only_a_run_that_has_asked_for_it(#[case] flag: &str, #[case] code: u8) {
+    let shop = start(World::new(), 10).await;
+    shop.sandbox.intercept(Some(Arc::new(|phase, request| {
+        let creates_pod = phase == Phase::Before && request.is_write() && request.path.ends_with("/pods");
+        if creates_pod { Fault::Delay(Duration::from_secs(5)) } else { Fault::None }
+    })));
+    let mut run = shop.spawn(&format!("rollout deployment/web --limits memory=200Mi --yes -o json {flag}"));
+    run.run_for(Duration::from_secs(2)).await;
+    for node in shop.sandbox.view().list("nodes", "") {
+        let path = format!("/api/v1/nodes/{}", text(&node["metadata"]["name"]));
+        let cordon = json!({"spec": {"unschedulable": true}}).to_string();
+        shop.sandbox.request("PATCH", &path, "application/merge-patch+json", cordon.into()).await.unwrap();
+    }
+
+    let result = run.end().await.exits_with(code).result();
+
+    assert_ne!(result["checks"]["startup"], "passed");
+    assert_eq!(shop.list("pods").len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_failed_read_does_not_turn_off_the_guard_of_a_cpu_limit() {
+    let shop = start(World::new(), 10).await;
+    let mut run = shop.spawn(&format!("{CAP} --steps 100%"));
+    run.run_for(Duration::from_secs(30)).await;
+    shop.sandbox.behave(NAMESPACE, "web", |pod| pod.cpu_demand = 600);
+    run.run_for(Duration::from_secs(40)).await;
+
+    let has_failed = AtomicBool::new(false);
+    shop.sandbox.intercept(Some(Arc::new(move |phase, request| {
+        let is_usage = phase == Phase::Before && request.path.contains("metrics.k8s.io");
+        if is_usage && !has_failed.swap(true, Ordering::Relaxed) { Fault::Drop } else { Fault::None }
+    })));
+
+    run.end().await.exits_with(3);
 }

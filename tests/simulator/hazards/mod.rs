@@ -240,7 +240,7 @@ fn a_denied_value_returns_only_after_allow_or_beside_an_increase() {
         let (verb, flags) = if returns_to_run {
             ("rollback", "--to-run 1 --yes".to_owned())
         } else {
-            ("rollout", format!("{} {AT_ONCE}", world.shape.set(Some(cpu), LOW)))
+            ("rollout", format!("{} {AT_ONCE} --force", world.shape.set(Some(cpu), LOW)))
         };
 
         if returns_to_run || cpu < 200 {

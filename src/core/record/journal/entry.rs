@@ -116,6 +116,10 @@ pub enum Entry {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         gap: Option<Gap>,
     },
+    /// A trial pod that nobody has asked for cannot be started, so the run goes on without the check.
+    StartupSkipped {
+        gap: Gap,
+    },
     /// A trial pod may exist from now on.
     TrialPodRequested,
     TrialPodDeleted,
@@ -397,6 +401,7 @@ impl Entry {
             Self::RollbackStarted { .. } => "rollbackStarted",
             Self::Startup { .. } => "startup",
             Self::TrialPodRequested => "trialPodRequested",
+            Self::StartupSkipped { .. } => "startupSkipped",
             Self::TrialPodDeleted => "trialPodDeleted",
             Self::EditsUndone(_) => "editsUndone",
             Self::Reconfirmed { .. } => "reconfirmed",

@@ -109,7 +109,7 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
-        if matches!(self, Self::Forced { .. })
+        if matches!(self, Self::Forced { .. } | Self::StartupSkipped { .. })
             || matches!(self, Self::RunStarted(started) if started.needs_judging_reader())
         {
             return JUDGEMENT_SCHEMA;

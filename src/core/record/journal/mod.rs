@@ -51,6 +51,7 @@ mod rescue;
 mod run;
 mod settings;
 mod snapshot;
+mod startup;
 mod step;
 mod takeover;
 mod task;
@@ -350,6 +351,7 @@ impl Record {
             | Entry::Adopting(_)
             | Entry::TemplateRestored { .. }
             | Entry::Startup { .. }
+            | Entry::StartupSkipped { .. }
             | Entry::TrialPodRequested
             | Entry::TrialPodDeleted
             | Entry::OomKilled { .. }

@@ -14,7 +14,6 @@ use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod}
 use super::pod::{PodDisposition, RecordedPod};
 use super::step::{Approval, StepRecord};
 use super::takeover::Takeover;
-use crate::core::analysis::caveat::{Gap, OptionalCheck};
 use crate::core::analysis::cpu_limit::Throttling;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
@@ -243,6 +242,7 @@ impl Run {
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
             Entry::Adopt { until, allow_unhealthy } => self.request_adoption(until, allow_unhealthy, at),
             Entry::Startup { check, gap } => self.set_startup(check, gap, at),
+            Entry::StartupSkipped { gap } => self.skip_startup(gap),
             Entry::TrialPodRequested => self.has_trial_pod = true,
             Entry::TrialPodDeleted => self.has_trial_pod = false,
             Entry::Adopting(adoption) => self.adoption = Some(AdoptionState::InProgress(*adoption)),
@@ -348,17 +348,6 @@ impl Run {
     }
 
     /// Records the state of the startup check, reopening the run if it has ended.
-    fn set_startup(&mut self, check: StartupCheck, gap: Option<Gap>, at: Timestamp) {
-        let gaps = &mut self.started.not_checked;
-        // A check replaces the reason why the run had none.
-        gaps.retain(|known| known.check != OptionalCheck::Startup || (gap.is_none() && !known.subject.is_empty()));
-        gaps.extend(gap);
-        if self.is_ended() {
-            self.enter(Stage::Persisting { since: at });
-        }
-        self.startup = Some(check);
-    }
-
     fn end(&mut self, outcome: RunOutcome, not_restored: Vec<Box<str>>, preempted: Vec<String>, at: Timestamp) {
         self.stage = Stage::Ended { outcome, at, not_restored };
         self.adoption = self.adoption.take().and_then(AdoptionState::at_run_end);
@@ -369,7 +358,7 @@ impl Run {
     }
 
     /// Changes the stage and discards the step's analysis. Leaving `Ended` records when the run first ended.
-    fn enter(&mut self, stage: Stage) {
+    pub(super) fn enter(&mut self, stage: Stage) {
         if let Stage::Ended { at, .. } = self.stage {
             self.first_ended.get_or_insert(at);
         }

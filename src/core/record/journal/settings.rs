@@ -41,6 +41,7 @@
 //! | `pausesOnce` | 0.12.0 | the default pause follows every step that lowers a value |
 //! | `judgement` | 0.13.0 | known harm that appears during the run only gets a warning |
 //! | `guardsCpuLimit` | 0.13.0 | the run does not ask the metrics API about its CPU limit |
+//! | `isTrialOptional` | 0.13.0 | a trial pod that cannot be started ends the run |
 //!
 //! Two values have a special meaning. A run number of 0 in a hold means that a deploy made the decrease, and not a run.
 //! An origin that starts with `git HEAD ` means that the run took its values from a branch.
@@ -80,6 +81,8 @@ struct Settings {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     guards_cpu_limit: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_trial_optional: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     requests_only: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verify_startup: Option<StartupMode>,
@@ -110,6 +113,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let explicit = std::mem::take(&mut policy.analysis.explicit);
     let chosen = std::mem::take(&mut policy.analysis.chosen);
     let (pauses_once, guards_cpu_limit) = (policy.pauses_once, policy.guards_cpu_limit);
+    let is_trial_optional = policy.is_trial_optional;
     let has_default_pause = policy.pause == Pause::Default;
     Settings {
         policy,
@@ -121,6 +125,7 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
         has_default_pause,
         pauses_once,
         guards_cpu_limit,
+        is_trial_optional,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -142,6 +147,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         has_default_pause,
         pauses_once,
         guards_cpu_limit,
+        is_trial_optional,
         requests_only,
         verify_startup,
         needs_token_command,
@@ -152,6 +158,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     policy.allow_unhealthy |= allow_unhealthy;
     policy.requests_only = requests_only;
     (policy.pauses_once, policy.guards_cpu_limit) = (pauses_once, guards_cpu_limit);
+    policy.is_trial_optional = is_trial_optional;
     if has_default_pause {
         policy.pause = Pause::Default;
     }

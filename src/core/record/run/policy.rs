@@ -93,6 +93,9 @@ pub struct Policy {
     /// Pods that the metrics API shows at their new CPU limit fail a step. The preflight sets it.
     #[serde(skip)]
     pub guards_cpu_limit: bool,
+    /// No flag has asked for the trial pod. The preflight sets it.
+    #[serde(skip)]
+    pub is_trial_optional: bool,
     /// The analysis after each pause.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
@@ -126,6 +129,7 @@ impl Default for Policy {
             allow_unhealthy: false,
             pauses_once: false,
             guards_cpu_limit: false,
+            is_trial_optional: false,
             analysis: AnalysisPolicy::default(),
         }
     }
@@ -230,6 +234,7 @@ impl PolicyPatch {
             pause: self.pause.unwrap_or(policy.pause),
             pauses_once: policy.pauses_once,
             guards_cpu_limit: policy.guards_cpu_limit,
+            is_trial_optional: policy.is_trial_optional,
             min_ready: self.min_ready.unwrap_or(policy.min_ready),
             max_in_flight: self.max_in_flight.unwrap_or(policy.max_in_flight),
             max_unavailable: self.max_unavailable.unwrap_or(policy.max_unavailable),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{POLL_INTERVAL, notice, values_mismatch};
+use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::base::time::{ConnectedInstant, after, elapsed};
 use crate::core::model::quota_message::exceeds_quota;
 use crate::core::model::resources::ContainerResources;
@@ -36,7 +37,9 @@ impl Rollout {
         if !self.run.has_trial_pod {
             self.record(out, Entry::TrialPodRequested);
         }
-        let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return Progress::Waiting };
+        let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else {
+            return if self.run.startup.is_none() { Progress::Changed } else { Progress::Waiting };
+        };
         let check = match (failure, verdict) {
             (None, StartupVerdict::Started) => {
                 out.events.push(notice("passed: the trial pod started and stayed ready"));
@@ -70,6 +73,9 @@ impl Rollout {
         // The monitor exists once a response has shown the pod.
         let is_created = self.startup.phase.monitor.is_some();
         let blocked = |message| Some(StartupVerdict::Blocked(message));
+        // Once a trial pod has failed, only its control pod can clear the values. `adopt` has its own flag.
+        let is_optional =
+            policy.is_trial_optional && !is_control && !matches!(self.run.stage, Stage::Persisting { .. });
         let expects_free_quota = policy.verify || self.startup.phase.has_awaited_room;
         match self.startup.response.take() {
             Some(Response::RoomHeld { pod }) => self.startup.await_room(pod.as_deref(), observation.connected_now),
@@ -89,6 +95,9 @@ impl Rollout {
                     monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines)
                 };
                 match (verdict, unschedulable) {
+                    (Some(StartupVerdict::Blocked(_)), Some(_)) if is_optional => {
+                        return self.skip_trial(GapReason::NoNodeForTrial, out);
+                    }
                     (Some(StartupVerdict::Blocked(message)), Some(reason)) => {
                         return blocked(format!("{message}: {}; {NEEDS_NO_EXTRA_POD}", reason.trim_end_matches('.')));
                     }
@@ -100,6 +109,9 @@ impl Rollout {
             Some(Response::Rejected(message)) if expects_free_quota && !timed_out && exceeds_quota(&message) => {
                 self.startup.phase.awaits_room_since = None;
                 self.startup.phase.rejected_at = Some(observation.connected_now);
+            }
+            Some(Response::Rejected(message)) if is_optional && !is_created => {
+                return self.skip_trial(GapReason::Other(message), out);
             }
             Some(Response::Rejected(message)) => return blocked(message),
             Some(Response::Disrupted(reason)) => return blocked(format!("pod {name} was stopped: {reason}")),
@@ -116,6 +128,14 @@ impl Rollout {
             Some(Response::Terminating) | None => {}
         }
         self.request_next_poll(observation, out);
+        None
+    }
+
+    /// There is then no verdict.
+    fn skip_trial(&mut self, reason: GapReason, out: &mut PendingOutput) -> Option<StartupVerdict> {
+        out.events.push(notice(&format!("skipped: {reason}")));
+        self.startup.reset_phase();
+        self.record(out, Entry::StartupSkipped { gap: Gap::whole(OptionalCheck::Startup, reason) });
         None
     }
 
