@@ -44,8 +44,8 @@ pub struct RespondArgs {
     /// Shell command to run
     #[arg(long, value_name = "COMMAND", group = "work", value_parser = parse_command)]
     pub exec: Option<String>,
-    /// POST the pod's data to this URL. Response lines are progress; 2xx completes, 429, 502 and 503 are retried, and
-    /// any other status declines
+    /// POST the pod's data to this URL. Response lines are progress; 2xx completes, 429 and 503 mean not yet,
+    /// and any other status is a failure
     #[arg(long, value_name = "URL", group = "work")]
     pub http: Option<String>,
     /// Only respond for pods matching this label selector

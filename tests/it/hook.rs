@@ -29,6 +29,7 @@ fn hook_input() -> HookInput {
             direct_controller: None,
             controller: None,
             job: None,
+            index_failures: 0,
             empty_dirs: Vec::new(),
             unschedulable: None,
             labels: [("app", "web"), ("tier", "db")].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),

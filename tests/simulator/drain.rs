@@ -221,3 +221,26 @@ fn a_failing_hook_keeps_its_workload(#[case] hook: &str, #[case] flags: &str, #[
         assert_eq!(left_of(&shop, &before), before[..left]);
     });
 }
+
+#[rstest]
+#[case::the_pod_follows_its_template("new", 0)]
+#[case::no_node_has_the_label("old", 7)]
+fn a_stateful_set_replaces_a_pod_by_its_current_template(#[case] pool: &str, #[case] code: u8) {
+    on_paused_clock(async {
+        let in_pool = |pool: &str| {
+            let mut db = deployment("db", 1, &json!({}));
+            db["kind"] = json!("StatefulSet");
+            db["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
+            db["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": pool});
+            db
+        };
+        let shop = Shop::empty(one_node(38)).await;
+        for (of_node, of_template) in [("old", "old"), ("new", pool)] {
+            patch_node(&shop, "node-1", json!({"metadata": {"labels": {"pool": of_node}}})).await;
+            shop.sandbox.apply(in_pool(of_template)).await.unwrap();
+            sleep(Duration::from_mins(1)).await;
+        }
+
+        shop.screen("evict statefulset/db --yes", code).await;
+    });
+}

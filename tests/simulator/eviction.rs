@@ -182,7 +182,7 @@ async fn simulate(seed: u64) {
         }
         Fault::None
     })));
-    let line = format!("evict -l app=web -n {NAMESPACE} --max-unavailable {} --yes", scenario.max_unavailable);
+    let line = format!("evict -l app=web -n {NAMESPACE} --max-unavailable {} --force --yes", scenario.max_unavailable);
     let command = Launch::new(1, &clock, std::slice::from_ref(&sandbox)).start(&line).finish();
     let (code, output) =
         timeout(WAIT, command).await.unwrap_or_else(|_| panic!("SEED={seed} does not end: {scenario:?}"));

@@ -104,7 +104,7 @@ pub(crate) const EVICT: &str = "Examples:
   # Evict two pods, one at a time
   kubectl kapr evict pod/web-1 pod/web-2 -n shop
 
-  # Empty a cordoned node, and start each replacement first
+  # Empty a cordoned node, without downtime for single replicas
   kubectl kapr evict --node node-7
 
   # Show the responders and blockers without evicting anything

@@ -70,6 +70,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         direct_controller: owner.map(owner_ref),
         controller: owner.filter(|_| !is_mirror).and_then(|owner| controller_ref(meta, owner)).or(detached_from),
         job: owner.filter(|owner| runs_to_completion(owner)).map(|owner| owner.name.as_str().into()),
+        index_failures: index_failures(meta).unwrap_or_default(),
         empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
         unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
@@ -93,6 +94,10 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         constraints: Box::new(spec.constraints()),
         detachment,
     })
+}
+
+fn index_failures(meta: &ObjectMeta) -> Option<i64> {
+    meta.annotations.as_ref()?.get("batch.kubernetes.io/job-index-failure-count")?.parse().ok()
 }
 
 /// The names end up in a request's path, and anyone who may patch the pod can write them.

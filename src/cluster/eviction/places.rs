@@ -9,12 +9,15 @@ use kube::core::Request;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::partial_pod;
 use crate::cluster::json_api::send_json_opt;
 use crate::cluster::resources::node_autoscalers;
 use crate::cluster::resources::placements::is_sized_on_demand;
+use crate::cluster::resources::workloads;
 use crate::cluster::wire::pods_api::Page;
 use crate::core::base::json::text;
-use crate::core::eviction::places::{BoundVolume, find_node};
+use crate::core::eviction::places::{BoundVolume, Constraints, find_node};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::capacity::node_autoscaler::NodeAutoscaler;
 
 /// One request. In a larger cluster, most pods find a place among these.
@@ -92,4 +95,24 @@ pub(crate) async fn bound_volume(client: &Client, namespace: &str, claim: &str) 
         None => Value::Null,
     };
     Some(BoundVolume { claim: claim.to_owned(), nodes: volume["spec"]["nodeAffinity"]["required"].clone() })
+}
+
+/// What the new pods of a StatefulSet are like.
+pub(crate) struct CurrentTemplate {
+    pub revision: String,
+    pub constraints: Constraints,
+}
+
+/// `None` if it cannot be read, or if a partition gives some new pods an older one.
+pub(crate) async fn current_template(client: &Client, set: &WorkloadRef) -> Option<CurrentTemplate> {
+    let set = workloads::manifest(client, set).await.ok()??;
+    if set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_u64() > Some(0) {
+        return None;
+    }
+
+    let spec = partial_pod::Spec::deserialize(&set["spec"]["template"]["spec"]).ok()?;
+    Some(CurrentTemplate {
+        revision: set["status"]["updateRevision"].as_str()?.to_owned(),
+        constraints: spec.constraints(),
+    })
 }

@@ -50,6 +50,10 @@ fn view(job: Object<Spec, Status>) -> JobView {
         per_index: per_index_limit.is_some(),
         ignores_disruptions: rule.is_some_and(|rule| rule.action == "Ignore"),
         fails_on_disruption: rule.is_some_and(|rule| rule.action == "FailJob"),
+        may_fail_on_exit: rules
+            .iter()
+            .take_while(|rule| !matches_disruption(rule))
+            .any(|rule| rule.action == "FailJob" && rule.on_exit_codes.is_some()),
     }
 }
 

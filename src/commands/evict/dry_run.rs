@@ -206,6 +206,7 @@ mod tests {
             direct_controller: None,
             controller: None,
             job: None,
+            index_failures: 0,
             empty_dirs: Vec::new(),
             unschedulable: None,
             labels: BTreeMap::new(),

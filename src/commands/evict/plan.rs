@@ -110,6 +110,7 @@ impl NamespacePlan {
         let Self { namespace, resolved, selected } = self;
         let reader = FactReader::new(args, session, lifecycle, namespace, nodes);
         selected.surge = surge::plan(args, session, &reader, &selected.pods).await?;
+        reader.apply_newer_templates(&mut selected.pods).await;
         let jobs = reader.jobs(&selected.pods).await;
         selected.apply(reader.verdicts(selected, &jobs.known).await);
 
@@ -125,6 +126,7 @@ impl NamespacePlan {
         if args.surge_policy() == Some(SurgePolicy::Preferred) {
             warnings.extend(loss_warnings::downtime_by_quota(&reader, &moved, args.max_unavailable()).await);
         }
+        warnings.extend(reader.unread_pods_warning());
         warnings.extend(loss_warnings::warnings(&evicted, &last_ready));
         if resolved.mode == Mode::Api {
             warnings.extend(loss_warnings::skipped_responders(&evicted));

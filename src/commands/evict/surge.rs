@@ -11,6 +11,7 @@ use super::loss_warnings::causing_downtime;
 use super::verdicts::FactReader;
 use crate::cli::args::rollout::DryRun;
 use crate::cli::session::{CONCURRENT_READS, Session};
+use crate::cluster::ClusterError;
 use crate::cluster::eviction::client::KubeLifecycle;
 use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permissions_for};
 use crate::core::eviction::budget::{BudgetBlock, budget_block};
@@ -18,16 +19,17 @@ use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::surge::route::{Route, SurgePolicy};
 use crate::core::model::pod::PodUid;
 use crate::core::preflight::PermissionPurpose;
+use crate::engine::EngineError;
 use crate::engine::eviction::SurgePlan;
 use crate::engine::eviction::router::Router;
 use crate::error::CommandResult;
+use crate::store::StoreError;
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SurgeFlag {
     #[value(alias = "true")]
     Required,
     Preferred,
-    #[value(hide = true)]
     False,
 }
 
@@ -120,18 +122,32 @@ async fn routes(
         DryRun::Server => true,
     };
     let admission = asks_admission.then(|| KubeLifecycle::new(&session.connection, &session.field_manager));
-    let reader = router.reader().await?;
+    let reader = match router.reader().await {
+        Err(error) if policy == SurgePolicy::WhereNeeded => {
+            let route = unchecked(policy, &error.into());
+            return Ok(pods.iter().map(|pod| (pod.target.uid.clone(), route.clone())).collect());
+        }
+        reader => reader?,
+    };
     let reads = pods.iter().map(|pod| router.route(&reader, pod, admission.as_ref())).collect::<Vec<_>>();
     let answers = iter(reads).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
 
     let mut planned = BTreeMap::new();
     for (pod, answer) in pods.iter().zip(answers) {
-        planned.insert(
-            pod.target.uid.clone(),
-            answer.unwrap_or_else(|error| policy.without_surge_now(format!("it cannot be checked: {error}"))),
-        );
+        planned.insert(pod.target.uid.clone(), answer.unwrap_or_else(|error| unchecked(policy, &error)));
     }
     Ok(planned)
+}
+
+/// A missing permission is final, but another failure may pass.
+fn unchecked(policy: SurgePolicy, error: &EngineError) -> Route {
+    let reason = format!("it cannot be checked: {error}");
+    match error {
+        EngineError::Cluster(ClusterError::Forbidden { .. }) | EngineError::Store(StoreError::Forbidden { .. }) => {
+            policy.without_surge(reason)
+        }
+        EngineError::Cluster(_) | EngineError::Store(_) => policy.without_surge_now(reason),
+    }
 }
 
 /// Whether the user lacks a permission that only some clusters ask for.

@@ -11,17 +11,19 @@ use super::EvictArgs;
 use super::selection::SelectedPods;
 use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::clock::Clock as _;
+use crate::cluster::ClusterError;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::client::connection::Connection;
-use crate::cluster::eviction::places::{NodeList, bound_volume};
+use crate::cluster::eviction::places::{NodeList, bound_volume, current_template};
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::resources::jobs;
 use crate::cluster::resources::pdbs::PdbList;
 use crate::core::eviction::job::JobView;
-use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::places::{BoundVolume, Place, Surroundings};
+use crate::core::eviction::objects::{ControllerRef, TargetPod};
+use crate::core::eviction::places::{BoundVolume, Constraints, Place, Surroundings};
 use crate::core::eviction::verdict::{Movement, PodFacts, Verdict, needs_new_place};
-use crate::core::model::pod::PodUid;
+use crate::core::model::pod::{PodUid, REVISION_HASH};
+use crate::core::model::workload::WorkloadKind;
 
 /// Lists each thing when it is first needed.
 pub(super) struct FactReader<'a> {
@@ -33,7 +35,7 @@ pub(super) struct FactReader<'a> {
     now: Timestamp,
     /// Shared by all namespaces.
     nodes: &'a OnceCell<NodeList>,
-    pods: OnceCell<Vec<TargetPod>>,
+    pods: OnceCell<Result<Vec<TargetPod>, ClusterError>>,
     budgets: OnceCell<Option<PdbList>>,
 }
 
@@ -41,7 +43,7 @@ pub(super) struct FactReader<'a> {
 #[derive(Default)]
 pub(super) struct Jobs {
     pub known: BTreeMap<Box<str>, JobView>,
-    /// About those that cannot be read.
+    /// About those whose fate is unknown.
     pub warnings: Vec<String>,
 }
 
@@ -69,13 +71,36 @@ impl<'a> FactReader<'a> {
     /// All pods of the namespace. Empty if they cannot be listed.
     pub(super) async fn pods(&self) -> &[TargetPod] {
         let all = TargetPodFilter::default();
-        self.pods.get_or_init(async || self.lifecycle.targets(self.namespace, &all).await.unwrap_or_default()).await
+        self.pods.get_or_init(|| self.lifecycle.targets(self.namespace, &all)).await.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn unread_pods_warning(&self) -> Option<String> {
+        let error = self.pods.get()?.as_ref().err()?;
+        Some(format!("Not checked: the other pods of the namespace ({error})."))
     }
 
     /// If budgets cannot be listed, a blocked pod is reported only during its eviction.
     pub(super) async fn budgets(&self) -> Option<&PdbList> {
         let list = async || PdbList::list(&self.connection.read, self.namespace).await.ok();
         self.budgets.get_or_init(list).await.as_ref()
+    }
+
+    /// A StatefulSet replaces an outdated pod by one of its current template.
+    pub(super) async fn apply_newer_templates(&self, pods: &mut [TargetPod]) {
+        let mut templates = BTreeMap::new();
+        for pod in pods.iter_mut().filter(|pod| needs_new_place(pod)) {
+            let Some(ControllerRef::Workload(owner)) = &pod.controller else { continue };
+            if owner.kind == WorkloadKind::StatefulSet && !templates.contains_key(owner) {
+                templates.insert(owner.clone(), current_template(&self.connection.read, owner).await);
+            }
+
+            let template = templates.get(owner).and_then(Option::as_ref);
+            if let Some(newer) = template.filter(|template| pod.labels.get(REVISION_HASH) != Some(&template.revision)) {
+                // Admission adds tolerations to each pod.
+                let tolerations = [&newer.constraints.tolerations[..], &pod.constraints.tolerations].concat();
+                *pod.constraints = Constraints { tolerations, ..newer.constraints.clone() };
+            }
+        }
     }
 
     pub(super) async fn jobs(&self, pods: &[TargetPod]) -> Jobs {
@@ -87,6 +112,10 @@ impl<'a> FactReader<'a> {
 
         let mut jobs = Jobs::default();
         for (name, answer) in names.into_iter().zip(answers) {
+            if answer.as_ref().is_ok_and(|job| job.is_some_and(|job| job.may_fail_on_exit)) {
+                jobs.warnings
+                    .push(format!("job/{name} may fail: its podFailurePolicy has a FailJob rule for exit codes."));
+            }
             match answer {
                 Ok(job) => jobs.known.extend(job.map(|job| (name, job))),
                 Err(error) => jobs.warnings.push(format!("Cannot determine whether job/{name} will fail: {error}.")),
@@ -133,7 +162,7 @@ impl<'a> FactReader<'a> {
                     staying: &neighbors.staying_beside(pod),
                     is_autoscaled: nodes.is_autoscaled(pod.node.as_deref()),
                 },
-                job: pod.job.as_ref().and_then(|name| jobs.get(name)).copied(),
+                job: pod.job.as_ref().and_then(|name| jobs.get(name)).map(|job| job.for_index(pod.index_failures)),
                 evicted_of_job: *evicted_of_job,
                 accepts_danger: self.is_forced || selected.named.contains(&pod.target.uid),
                 now: self.now,

@@ -2,6 +2,7 @@
 
 /// The fields of a Job that decide when it fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the Job")]
 pub(crate) struct JobView {
     /// `backoffLimit`, or `backoffLimitPerIndex`.
     pub backoff_limit: i64,
@@ -13,9 +14,16 @@ pub(crate) struct JobView {
     pub ignores_disruptions: bool,
     /// Its `podFailurePolicy` has a `FailJob` rule for disruptions.
     pub fails_on_disruption: bool,
+    /// An earlier `FailJob` rule depends on exit codes, which kapr cannot predict.
+    pub may_fail_on_exit: bool,
 }
 
 impl JobView {
+    /// For a pod whose index has failed this often.
+    pub(crate) const fn for_index(self, failures: i64) -> Self {
+        if self.per_index { Self { failed: failures, ..self } } else { self }
+    }
+
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
     pub(crate) const fn fails_if_evicting(&self, pods: i64) -> bool {
         let new_failures = if self.per_index && pods > 1 { 1 } else { pods };
@@ -48,6 +56,7 @@ mod tests {
     #[test]
     fn an_indexed_job_has_a_limit_per_index() {
         assert!(!JobView { backoff_limit: 1, per_index: true, ..JobView::default() }.fails_if_evicting(5));
+        assert!(JobView { backoff_limit: 1, per_index: true, ..JobView::default() }.for_index(1).fails_if_evicting(1));
         assert!(JobView { per_index: true, ..JobView::default() }.fails_if_evicting(5));
     }
 }

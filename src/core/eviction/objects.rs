@@ -30,6 +30,8 @@ pub struct TargetPod {
     pub controller: Option<ControllerRef>,
     /// Name of the owning Job.
     pub job: Option<Box<str>>,
+    /// How often its index of that Job has failed before.
+    pub index_failures: i64,
     /// Names of its `emptyDir` volumes.
     pub empty_dirs: Vec<Box<str>>,
     /// The scheduler's message if the pod is unschedulable.

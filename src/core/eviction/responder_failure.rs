@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::event::PodEvent;
 use super::pod_state::PodState;
-use crate::core::eviction::objects::ResponderState;
+use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
-use crate::core::record::stored_text::responders::FailureReport;
+use crate::core::record::stored_text::responders::{FailureReport, reports_completed_failure};
 
 /// After this many failures of a hook, another attempt is not worth the wait.
 const MAX_FAILURES: u32 = 3;
@@ -41,7 +41,8 @@ pub(crate) struct ResponderHealth {
     pub failure: Option<ResponderFailure>,
     /// Those of the active responder.
     failed_attempts: u32,
-    is_interrupted: bool,
+    /// The failed responder no longer keeps the pod.
+    has_lost_its_turn: bool,
 }
 
 impl ResponderHealth {
@@ -52,28 +53,18 @@ impl ResponderHealth {
             pod.state,
             PodState::Queued | PodState::Replacing | PodState::Requested | PodState::Withdrawing | PodState::Stays
         );
-        if is_stale || self.is_interrupted {
+        if is_stale || self.has_lost_its_turn {
             return false;
         }
 
-        let own = pod.responders.iter().filter(|responder| &*responder.name != EVICTOR);
-        self.is_interrupted = own.clone().any(|responder| responder.state == ResponderState::Interrupted);
-        let failure = own.clone().find_map(|responder| {
-            let message = match responder.state {
-                ResponderState::Interrupted => "interrupted before it completed".into(),
-                ResponderState::Active if responder.completed_at.is_none() => {
-                    let FailureReport { status, attempt } = FailureReport::starting(&responder.message)?;
-                    format!("{status} in attempt {attempt}").into()
-                }
-                ResponderState::Active
-                | ResponderState::Inactive
-                | ResponderState::Canceled
-                | ResponderState::Completed => {
-                    return None;
-                }
-            };
-            let responder = responder.name.clone();
-            Some(ResponderFailure { pod: pod.name.clone(), responder, message, stops_workload: false })
+        let mut own = pod.responders.iter().filter(|responder| &*responder.name != EVICTOR);
+        let found = own.find_map(|responder| Some((responder, failure_of(responder)?)));
+        self.has_lost_its_turn = found.as_ref().is_some_and(|(responder, _)| responder.state != ResponderState::Active);
+        let failure = found.map(|(responder, message)| ResponderFailure {
+            pod: pod.name.clone(),
+            responder: responder.name.clone(),
+            message,
+            stops_workload: false,
         });
 
         let [before, now] = [&self.failure, &failure].map(|failure| failure.as_ref().map(ToString::to_string));
@@ -87,11 +78,27 @@ impl ResponderHealth {
 
     /// Whether a hook has failed, and its pod waits for another attempt.
     pub(crate) const fn is_failing(&self) -> bool {
-        self.failure.is_some() && !self.is_interrupted
+        self.failure.is_some() && !self.has_lost_its_turn
     }
 
     pub(crate) const fn is_hopeless(&self) -> bool {
-        self.is_interrupted || self.failed_attempts >= MAX_FAILURES
+        self.has_lost_its_turn || self.failed_attempts >= MAX_FAILURES
+    }
+}
+
+fn failure_of(responder: &ResponderView) -> Option<Box<str>> {
+    match responder.state {
+        ResponderState::Interrupted => Some("interrupted before it completed".into()),
+        ResponderState::Completed if reports_completed_failure(&responder.message) => {
+            Some("its hook has failed".into())
+        }
+        ResponderState::Active if responder.completed_at.is_none() => {
+            let FailureReport { status, attempt } = FailureReport::starting(&responder.message)?;
+            Some(format!("{status} in attempt {attempt}").into())
+        }
+        ResponderState::Active | ResponderState::Inactive | ResponderState::Canceled | ResponderState::Completed => {
+            None
+        }
     }
 }
 

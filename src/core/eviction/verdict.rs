@@ -11,6 +11,7 @@ use super::job::JobView;
 use super::objects::{ControllerRef, TargetPod};
 use super::places::{Place, Surroundings};
 use super::surge::route::Route;
+use crate::core::record::startup::trial::TRIAL;
 
 pub(crate) struct PodFacts<'a> {
     /// Set for a Deployment's pod that is meant to surge.
@@ -35,6 +36,8 @@ pub(crate) struct Verdict {
     pub block: Option<BudgetBlock>,
     /// `None` if no scheduler has to find a node for its replacement.
     pub place: Option<Place>,
+    /// The budget that would never allow its eviction without a surge.
+    pub strict_budget: Option<String>,
     pub dangers: Vec<Danger>,
     /// It stays because of those.
     pub is_kept: bool,
@@ -81,13 +84,18 @@ impl Verdict {
         let destinations =
             if place == Some(Place::Found) { facts.surroundings.destinations(pod) } else { BTreeSet::new() };
 
+        let block = budget_block(pod, facts.budgets);
+        let strict_budget = match &block {
+            Some(BudgetBlock::AlwaysBlocks(budget)) => Some(budget.name.clone()),
+            _ => None,
+        };
         // The replacement ends the other blocks of a pod that surges.
-        let block = budget_block(pod, facts.budgets).filter(|block| match movement {
+        let block = block.filter(|block| match movement {
             Movement::Evicted(_) => true,
             Movement::ReplacedFirst => matches!(block, BudgetBlock::SyncFailed(_)),
             Movement::Stays(_) => false,
         });
-        Self { movement, block, place, dangers, is_kept, may_get_node, destinations }
+        Self { movement, block, place, strict_budget, dangers, is_kept, may_get_node, destinations }
     }
 }
 
@@ -108,8 +116,8 @@ impl PodFacts<'_> {
         if let Some(Place::Nowhere(obstacles)) = final_place {
             dangers.push(Danger::NoNode(obstacles.clone()));
         }
-        // A pod without a node has begun no work.
-        if pod.node.is_some() {
+        // A pod without a node has begun no work, and a trial pod is meant to go.
+        if pod.node.is_some() && !pod.labels.contains_key(TRIAL) {
             let effective = pod.protections.iter().filter(|one| one.until.is_none_or(|until| self.now < until));
             dangers.extend(effective.map(|one| Danger::Protected { annotation: one.annotation.clone() }));
             dangers.extend(pod.is_bare().then_some(Danger::NoController));

@@ -183,6 +183,9 @@ impl Summary {
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".into());
         }
+        if not_evicted.clone().any(|pod| pod.responder_failure.is_some()) {
+            next.push("mend the hook, whose output is in the log of `respond`, and evict again".into());
+        }
         next.extend(result.next.iter().cloned().map(next_step));
 
         let budgets =

@@ -46,6 +46,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         direct_controller: None,
         controller: None,
         job: None,
+        index_failures: 0,
         empty_dirs: Vec::new(),
         unschedulable: None,
         labels: [("app".to_owned(), "web".to_owned())].into(),

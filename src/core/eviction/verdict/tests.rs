@@ -208,6 +208,7 @@ fn every_replaced_pod_needs_a_node(#[case] arrange: fn(&mut Scene), #[case] want
 #[case::protected_for_now(Owner::DaemonSet, |scene: &mut Scene| scene.protect(Some(1)), true)]
 #[case::no_longer_protected(Owner::Deployment, |scene: &mut Scene| scene.protect(Some(0)), false)]
 #[case::no_controller(Owner::Nobody, |_: &mut Scene| (), true)]
+#[case::trial_pod(Owner::Nobody, |scene: &mut Scene| scene.pod.labels = [(TRIAL.into(), "uid".into())].into(), false)]
 #[case::never_scheduled(Owner::Nobody, |scene: &mut Scene| scene.pod.node = None, false)]
 #[case::terminating(Owner::Nobody, |scene: &mut Scene| scene.pod.deleting_at = Some(Timestamp::UNIX_EPOCH), false)]
 #[case::last_try_of_a_job(Owner::Job, |scene: &mut Scene| scene.job.failed = 6, true)]

@@ -25,6 +25,13 @@ impl<'a> FailureReport<'a> {
     }
 }
 
+/// Until 0.12.0, `kapr respond` completed with such a message after a failure, and its pod was deleted.
+pub(crate) fn reports_completed_failure(message: &str) -> bool {
+    let Some(status) = message.strip_prefix("declined with ") else { return false };
+    let is_of_process = status.starts_with("exit ") || status.starts_with("signal: ");
+    is_of_process || status.bytes().take_while(u8::is_ascii_digit).count() == 3
+}
+
 pub(crate) fn accepted_message(pod: &str) -> String {
     format!(
         "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
@@ -65,5 +72,14 @@ mod tests {
     fn a_failure_report_is_read(#[case] message: &str, #[case] attempt: Option<u32>) {
         let expected = attempt.map(|attempt| FailureReport { status: "exit code 1", attempt });
         assert_eq!(FailureReport::starting(message), expected);
+    }
+
+    #[rstest::rstest]
+    #[case("declined with exit status: 1: disk full", true)]
+    #[case("declined with signal: 11 (SIGSEGV)", true)]
+    #[case("declined with 500 Internal Server Error", true)]
+    #[case("declined with nothing to move", false)]
+    fn the_reports_of_released_responders_are_read(#[case] message: &str, #[case] expected: bool) {
+        assert_eq!(super::reports_completed_failure(message), expected);
     }
 }

@@ -29,6 +29,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let warnings = shortage
             .into_iter()
             .chain(self.availability.unschedulable())
+            .chain(self.strict_budget_warnings())
             .chain(arrivals)
             .chain(self.fallbacks.values().cloned())
             .collect();

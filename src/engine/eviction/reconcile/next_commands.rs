@@ -1,5 +1,7 @@
 //! The commands for the pods that an eviction leaves.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::EvictionLoop;
@@ -29,6 +31,17 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let endangered = self.remaining().filter(|slot| self.is_kept(slot)).collect::<Vec<_>>();
         let anyway = self.eviction_of(&endangered, policy).map(|evict| evict.with_purpose(Purpose::Force));
         [self.eviction_of_left_pods(), self.eviction_of(&others, policy), anyway].into_iter().flatten().collect()
+    }
+
+    /// An eviction without a surge does not help these pods yet.
+    pub(super) fn strict_budget_warnings(&self) -> impl Iterator<Item = String> {
+        let left = self.remaining().filter(|slot| self.cannot_surge(slot));
+        let budgets = left.filter_map(|slot| self.spec.verdicts.get(&slot.eviction.target.uid)?.strict_budget.as_ref());
+        budgets.collect::<BTreeSet<_>>().into_iter().map(|name| {
+            format!(
+                "PodDisruptionBudget {name} allows no eviction without an extra pod: make room for one, or relax it"
+            )
+        })
     }
 
     fn is_kept(&self, slot: &PodSlot) -> bool {
