@@ -3,9 +3,9 @@
 #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE
 # For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.
 # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, lets evict look for a node for each
-# replacement, and lets runs detect pending persistence policies.
+# replacement, and lets runs detect pending persistence policies. It shows every pod, with its environment.
 # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is
-# queried by URL does not need it.
+# queried by URL does not need it, and `check --grant` prints a narrower Role for one Service.
 # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the
 # cluster at admission. Bind them only to trusted users.
 # kapr-surge (optional, beside kapr-evict) can change any pod of its namespace. evict --node also needs kapr-cluster.

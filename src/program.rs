@@ -40,6 +40,28 @@ pub(crate) fn shield_from_interrupt(command: &mut Command) {
     std::os::unix::process::CommandExt::process_group(command, 0);
 }
 
+/// Like [`shield_from_interrupt`], and ends the program and its children when kapr ends, even by SIGKILL. On Windows, it
+/// only shields the program.
+pub(crate) fn tie_to_this_process(command: &mut Command) {
+    shield_from_interrupt(command);
+    #[cfg(unix)]
+    if let Some(group) = GROUP_LEADER.as_ref().and_then(|leader| i32::try_from(leader.id()).ok()) {
+        std::os::unix::process::CommandExt::process_group(command, group);
+    }
+}
+
+/// A shell that ends its process group once its input is closed, which the kernel does when this process is gone.
+#[cfg(unix)]
+static GROUP_LEADER: std::sync::LazyLock<Option<std::process::Child>> = std::sync::LazyLock::new(|| {
+    use std::process::Stdio;
+
+    let mut leader = command("/bin/sh");
+    leader.args(["-c", "read -r line; kill -s TERM 0"]).current_dir("/");
+    leader.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    shield_from_interrupt(&mut leader);
+    leader.spawn().ok()
+});
+
 /// Waits for another program. A paused clock would jump to the next timeout meanwhile, but it stands still while a blocking
 /// task runs.
 pub(crate) async fn wait_for<T>(program: impl Future<Output = T>) -> T {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use k8s_openapi::api::core::v1::Namespace;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::Api;
+use kube::api::ListParams;
 
 use super::errors::OperationError;
 
@@ -105,6 +106,12 @@ pub(crate) async fn namespace_exists(client: &kube::Client, name: &str) -> Resul
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
         Err(error) => Err(OperationError::new(format!("read namespace {name}"), &error)),
     }
+}
+
+/// Whether the namespace is known to have no pod.
+pub(crate) async fn has_no_pods(client: &kube::Client, namespace: &str) -> bool {
+    let pods = Api::<Pod>::namespaced(client.clone(), namespace).list_metadata(&ListParams::default().limit(1)).await;
+    pods.is_ok_and(|pods| pods.items.is_empty())
 }
 
 #[cfg(test)]

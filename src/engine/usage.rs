@@ -217,9 +217,8 @@ impl PreflightRunner<'_> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn unavailable(error: MetricsError) -> PreflightError {
-    PreflightError::MetricsUnavailable(error.to_string())
+    error.into_refusal(PreflightError::MetricsUnavailable)
 }
 
 /// Sends the reader's queries. `connect` gets the namespace of a query, or an empty string if it spans several.

@@ -3,6 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::export::yaml;
+use crate::core::base::digest::hex_digest;
 use crate::core::base::exit::Exit;
 
 /// A Job that runs `rollout` in the cluster, once per recommendation.
@@ -32,6 +33,9 @@ const NON_ROOT_ID: u32 = 65532;
 
 pub(crate) const JOB_USER: &str = "job";
 
+/// Marks all objects of one Job, in all namespaces.
+pub(crate) const JOB_LABEL: &str = "kapr.dev/job";
+
 /// Lets a retried pod recognize the run that an earlier pod of its Job started.
 pub(crate) const JOB_UID_VARIABLE: &str = "KAPR_JOB_UID";
 
@@ -59,8 +63,14 @@ impl FleetJob<'_> {
         documents.iter().map(yaml).collect::<Vec<_>>().join("---\n")
     }
 
+    /// The value of [`JOB_LABEL`]. It tells the Job from one of the same name in another namespace.
+    pub(crate) fn id(&self) -> String {
+        format!("{}.{}", self.name, hex_digest(self.namespace, 8))
+    }
+
     fn metadata(&self, name: &str) -> Json {
-        json!({"name": name, "namespace": self.namespace, "labels": {"app.kubernetes.io/name": "kubectl-kapr"}})
+        let labels = json!({"app.kubernetes.io/name": "kubectl-kapr", JOB_LABEL: self.id()});
+        json!({"name": name, "namespace": self.namespace, "labels": labels})
     }
 
     /// The recommendations under the keys `INDEX.yaml`, split across ConfigMaps of at most `MAX_DATA_BYTES`.

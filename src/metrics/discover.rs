@@ -200,6 +200,11 @@ fn candidates(services: &[ServiceInfo]) -> Vec<PrometheusCandidate> {
     candidates
 }
 
+/// The server that discovery prefers, without asking it.
+pub(crate) fn first_candidate(services: &[ServiceInfo]) -> Option<PrometheusSource> {
+    candidates(services).first().map(|candidate| candidate.source(&PrometheusSource::default()))
+}
+
 /// The settings of the first server that has series for the selector's pods.
 pub(crate) async fn discover(
     clients: &PrometheusClients,

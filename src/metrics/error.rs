@@ -6,6 +6,8 @@ use regex::{Captures, Regex};
 
 use crate::core::analysis::source::secrets::REDACTED;
 use crate::core::analysis::source::store_message::StoreProblem;
+use crate::core::model::suggestion::Suggestion;
+use crate::core::preflight::error::PreflightError;
 
 /// Fewer characters of a secret would match unrelated text.
 const MIN_SECRET_START: usize = 8;
@@ -45,6 +47,9 @@ pub enum MetricsErrorKind {
     /// 400, 401, 403.
     #[error("refused the request ({status}): {message}")]
     Forbidden { status: u16, message: String },
+    /// The API server has refused the way to the Service.
+    #[error("the API server refused the request (403): {message}")]
+    ServiceForbidden { message: String, check: Box<Suggestion> },
     /// 401 for a token that a file or a command may renew.
     #[error("refused the request (401): {0}")]
     TokenRejected(String),
@@ -84,6 +89,7 @@ impl MetricsErrorKind {
             | Self::NotPrometheus(text)
             | Self::NoApi(text)
             | Self::Forbidden { message: text, .. }
+            | Self::ServiceForbidden { message: text, .. }
             | Self::TokenRejected(text)
             | Self::TokenCommand(text)
             | Self::AwsKeys(text)
@@ -123,6 +129,19 @@ pub(super) fn without_query(message: &str) -> String {
 impl MetricsError {
     pub fn new(server: &str, kind: MetricsErrorKind) -> Self {
         Self { server: server.to_owned(), kind }
+    }
+
+    /// The command that prints the missing Role, if that is the cause.
+    pub(crate) fn grant_command(&self) -> Option<Suggestion> {
+        if let MetricsErrorKind::ServiceForbidden { check, .. } = &self.kind { Some((**check).clone()) } else { None }
+    }
+
+    /// `other` is the variant for every cause but a missing Role.
+    pub(crate) fn into_refusal(self, other: fn(String) -> PreflightError) -> PreflightError {
+        match self.grant_command() {
+            Some(check) => PreflightError::MetricsForbidden { message: self.to_string(), check: Box::new(check) },
+            None => other(self.to_string()),
+        }
     }
 
     /// What the server's own text says.
@@ -219,6 +238,7 @@ impl MetricsError {
             | MetricsErrorKind::NotPrometheus(_)
             | MetricsErrorKind::NoApi(_)
             | MetricsErrorKind::Forbidden { .. }
+            | MetricsErrorKind::ServiceForbidden { .. }
             | MetricsErrorKind::BadQuery(_)
             | MetricsErrorKind::TooLong(_)
             | MetricsErrorKind::TooLarge(_) => true,

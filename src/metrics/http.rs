@@ -141,6 +141,24 @@ pub(super) fn parse_url(url: &str) -> Result<Url, MetricsErrorKind> {
     Ok(url)
 }
 
+/// Credentials travel in clear text only within this machine or the cluster, unless the user has waived TLS.
+pub(super) fn require_tls(url: &Url, source: &PrometheusSource) -> Result<(), MetricsErrorKind> {
+    let is_in_cluster = url.domain().is_some_and(|host| {
+        let name = host.trim_end_matches('.');
+        !host.contains('.') || [".svc", ".svc.cluster.local"].iter().any(|suffix| name.ends_with(suffix))
+    });
+    let is_protected = url.scheme() == "https" || is_in_cluster || crate::http_client::is_loopback(url);
+
+    if is_protected || source.insecure_skip_tls_verify || !source.sends_credentials() {
+        return Ok(());
+    }
+    Err(MetricsErrorKind::Settings(
+        "a token or password is not sent over plain HTTP: use https://, or accept the risk with \
+         --prometheus-insecure-skip-tls-verify"
+            .to_owned(),
+    ))
+}
+
 pub(super) fn signing_scope(url: &Url, source: &PrometheusSource) -> Result<Option<SigningScope>, MetricsErrorKind> {
     let scope = source.sigv4.as_ref().map(|sigv4| sigv4.scope(url.host_str().unwrap_or_default()));
     scope.transpose().map_err(MetricsErrorKind::Settings)
@@ -256,4 +274,58 @@ fn root_cause(error: &reqwest::Error) -> String {
         cause = source;
     }
     if std::ptr::addr_eq(cause, error) { "the request failed".to_owned() } else { cause.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    fn is_allowed(url: &str, source: PrometheusSource) -> bool {
+        require_tls(&parse_url(url).unwrap(), &PrometheusSource { url: Some(url.to_owned()), ..source }).is_ok()
+    }
+
+    #[rstest]
+    #[case("https://prometheus.example.com", true)]
+    #[case("http://127.0.0.1:9090", true)]
+    #[case("http://[::1]:9090", true)]
+    #[case("http://prometheus:9090", true)]
+    #[case("http://prometheus.monitoring.svc:9090", true)]
+    #[case("http://prometheus.monitoring.svc.cluster.local.", true)]
+    #[case("http://prometheus.example.com", false)]
+    #[case("http://prometheus.svc.example.com", false)]
+    #[case("http://192.0.2.1", false)]
+    #[case("http://3221225985", false)]
+    #[case("http://[2001:db8::1]", false)]
+    fn a_token_needs_tls_outside_the_cluster(#[case] url: &str, #[case] expected: bool) {
+        let source = PrometheusSource { bearer_token_file: Some("token".into()), ..PrometheusSource::default() };
+
+        assert_eq!(is_allowed(url, source.clone()), expected);
+        assert!(is_allowed(url, PrometheusSource { insecure_skip_tls_verify: true, ..source }));
+    }
+
+    #[rstest]
+    #[case::nothing("p.example", |_: &mut PrometheusSource| (), true)]
+    #[case::tenant("p.example", |source: &mut PrometheusSource| source.headers = pair("X-Scope-OrgID"), true)]
+    #[case::tenant_in_a_file("p.example", |source: &mut PrometheusSource| source.header_files = pair("X-Scope-OrgID"), true)]
+    #[case::header("p.example", |source: &mut PrometheusSource| source.headers = pair("Authorization"), false)]
+    #[case::header_file("p.example", |source: &mut PrometheusSource| source.header_files = pair("X-Api-Key"), false)]
+    #[case::command("p.example", |source: &mut PrometheusSource| source.token_command = Some("true".into()), false)]
+    #[case::user("p.example", |source: &mut PrometheusSource| source.basic_user = Some("ann".into()), false)]
+    #[case::short_password("a:b@p.example", |_: &mut PrometheusSource| (), false)]
+    #[case::query("p.example/?token=made-up", |_: &mut PrometheusSource| (), false)]
+    fn every_kind_of_credential_counts(
+        #[case] address: &str,
+        #[case] add: fn(&mut PrometheusSource),
+        #[case] expected: bool,
+    ) {
+        let mut source = PrometheusSource::default();
+        add(&mut source);
+        assert_eq!(is_allowed(&format!("http://{address}"), source), expected);
+    }
+
+    fn pair(name: &str) -> std::collections::BTreeMap<String, String> {
+        [(name.to_owned(), "value".to_owned())].into()
+    }
 }

@@ -27,7 +27,7 @@ use jiff::Timestamp;
 pub(crate) use self::aws::AwsKeys;
 pub use self::clients::PrometheusClients;
 pub(crate) use self::detect::{current_set, detect};
-pub(crate) use self::discover::{DiscoveryFailure, discover};
+pub(crate) use self::discover::{DiscoveryFailure, discover, first_candidate};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
 pub use self::prometheus::{ClockReading, Method, Prometheus, QueryRequest, Transport};
@@ -67,7 +67,10 @@ pub(crate) fn works_only_here(source: &PrometheusSource) -> bool {
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
     let has_trust = source.ca_file.is_some() || source.insecure_skip_tls_verify;
     let result = match (&source.url, &source.service) {
-        (Some(url), _) => http::parse_url(url).and_then(|url| http::signing_scope(&url, source)).map(drop),
+        (Some(url), _) => http::parse_url(url).and_then(|url| {
+            http::require_tls(&url, source)?;
+            http::signing_scope(&url, source).map(drop)
+        }),
         (None, Some(_)) if source.sigv4.is_some() => {
             Err(MetricsErrorKind::Settings("--prometheus-sigv4 needs --prometheus-url".to_owned()))
         }

@@ -77,6 +77,11 @@ pub trait Transport: Send + Sync {
         None
     }
 
+    /// The error for a 403 with this message, if it comes from the API server. `namespace` is that of the query.
+    fn denial_by_api_server(&self, _message: &str, _namespace: &str) -> Option<MetricsErrorKind> {
+        None
+    }
+
     /// Whether the request after a 401 may have another token.
     fn renews_token(&self) -> bool {
         false
@@ -200,6 +205,11 @@ impl Prometheus {
 
     fn error(&self, kind: MetricsErrorKind) -> MetricsError {
         let mut kind = kind.redacted(&self.transport.secrets());
+        if let MetricsErrorKind::Forbidden { status: 403, message } = &kind
+            && let Some(denial) = self.transport.denial_by_api_server(message, &self.namespace)
+        {
+            kind = denial;
+        }
         if let MetricsErrorKind::Forbidden { status: 403, message } = &mut kind
             && let Some(hint) = self.transport.hint_if_forbidden()
         {

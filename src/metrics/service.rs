@@ -12,6 +12,7 @@ use super::tls;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
+use crate::core::model::suggestion::Suggestion;
 
 /// Connects to a Service with the transport in `source.via`.
 pub(super) struct InClusterTransport {
@@ -29,9 +30,7 @@ impl InClusterTransport {
         let ServiceRef { https, namespace, name, port } = &self.service;
         let response = match self.source.via {
             ServiceTransport::Proxy => {
-                let scheme = if *https { "https:" } else { "" };
-                let port = port.as_ref().map_or_default(|port| format!(":{port}"));
-                let proxy = format!("/api/v1/namespaces/{namespace}/services/{scheme}{name}{port}/proxy");
+                let proxy = format!("/api/v1/namespaces/{namespace}/services/{}/proxy", self.service.proxy_name());
                 self.client.through_proxy(http_request(&query, &proxy, &self.source)?).await
             }
             ServiceTransport::PortForward => {
@@ -54,6 +53,23 @@ impl Transport for InClusterTransport {
 
     fn secrets(&self) -> Vec<String> {
         secrets(&self.source)
+    }
+
+    fn denial_by_api_server(&self, message: &str, namespace: &str) -> Option<MetricsErrorKind> {
+        let service = &self.service;
+        let (message, via) = match self.source.via {
+            _ if !message.contains(" is forbidden: ") => return None,
+            // Its own message names the verb of the second try.
+            ServiceTransport::Proxy => {
+                (format!("you may not create services/proxy in namespace {}", service.namespace), "")
+            }
+            ServiceTransport::PortForward => (message.to_owned(), " --prometheus-via port-forward"),
+        };
+
+        let check = Suggestion::kapr("check");
+        let check = if namespace.is_empty() { check } else { check.in_namespace(namespace) };
+        let check = Box::new(check.with_flags(&format!(" --grant --prometheus-service {service}{via}")));
+        Some(MetricsErrorKind::ServiceForbidden { message, check })
     }
 
     fn renews_token(&self) -> bool {

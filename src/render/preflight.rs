@@ -45,7 +45,10 @@ fn message(error: &PreflightError) -> Hint {
             format!("{} {name:?} not found in namespace {namespace:?}", kind.singular())
         }
         E::MissingPermissions(missing) => missing_permissions(missing),
-        E::ResizeForbidden(message) | E::AnalysisUnusable(message) | E::MetricsUnavailable(message) => message.clone(),
+        E::ResizeForbidden(message)
+        | E::AnalysisUnusable(message)
+        | E::MetricsUnavailable(message)
+        | E::MetricsForbidden { message, .. } => message.clone(),
         E::Denied { workload, revision, denial } => {
             let (run, by, at) = (denial.run, &denial.by, denial.at.strftime("%Y-%m-%d %H:%M:%SZ"));
             format!("revision {revision} is denied on {workload}: run {run} by {by} failed at {at}: {}", denial.cause)
@@ -77,11 +80,7 @@ fn message(error: &PreflightError) -> Hint {
         }
         E::NotAdoptable(inner) => return message(inner),
         E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
-        E::NotResizable(workload) => {
-            let reason =
-                if workload.kind.is_custom() { "its operator sets the resources" } else { "each Job starts new pods" };
-            format!("{workload} cannot be resized in place: {reason}")
-        }
+        E::NotResizable(workload) => not_resizable(workload),
         E::OperatorManagedType { kind, name, source: ResourceSource { operator, field, object } } => format!(
             "{kind} {name:?} cannot be resized in place: {operator} sets the resources of its pods; \
              change {field} of {object}"
@@ -98,6 +97,11 @@ fn message(error: &PreflightError) -> Hint {
         E::StartupCheck(error) => startup_check_message(error),
     };
     text.into()
+}
+
+fn not_resizable(workload: &WorkloadRef) -> String {
+    let reason = if workload.kind.is_custom() { "its operator sets the resources" } else { "each Job starts new pods" };
+    format!("{workload} cannot be resized in place: {reason}")
 }
 
 const REPLACE_REQUIRES_ADOPT: &str =
@@ -173,12 +177,17 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         | E::MetricsUnavailable(_)
         | E::OperatorManaged { .. }
         | E::OperatorManagedType { .. } => Vec::new(),
+        E::MetricsForbidden { check, .. } => vec![grant_hint((**check).clone())],
         E::NotResizable(_) => vec!["write the values to git with `commit -f`".into()],
         E::Adoption(error) => adoption_hints(error),
         E::Values(error) => values::hints(error),
         E::EvictionFallback(error) => eviction_fallback_hints(error),
         E::StartupCheck(error) => startup_check_hints(error),
     }
+}
+
+pub(crate) fn grant_hint(check: Suggestion) -> Hint {
+    hint!["to print the Role that an administrator can grant: ", check]
 }
 
 fn not_admitted_hints(workload: &WorkloadRef, is_on_pods: bool) -> Vec<Hint> {

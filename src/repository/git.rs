@@ -1,5 +1,6 @@
 //! A wrapper around the `git` program, so that the user's author, signing and hook settings apply.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -16,6 +17,8 @@ use crate::repository::other_manifests::OtherManifests;
 pub(crate) struct Git {
     pub root: PathBuf,
     pub(super) other_manifests: Arc<OtherManifests>,
+    /// Used in place of the repository's own index.
+    pub(super) index_file: Option<PathBuf>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +43,7 @@ impl Git {
     }
 
     fn at(root: PathBuf) -> Self {
-        Self { root, other_manifests: Arc::default() }
+        Self { root, other_manifests: Arc::default(), index_file: None }
     }
 
     /// The work tree of a submodule; `None` if it is not checked out.
@@ -75,12 +78,13 @@ impl Git {
         listed.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
     }
 
-    /// The files that are modified or untracked.
+    /// The files that are modified or untracked, also if the index has a mark that hides this.
     pub(crate) async fn dirty(&self) -> Result<Vec<String>, GitError> {
         let options = ["--porcelain", "-z", "--no-renames", "--untracked-files=all", "--ignore-submodules=untracked"];
         // Each entry is a two-letter status, a space and the name.
-        let changed = self.query("status", &options).await?;
-        Ok(split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned).collect())
+        let (changed, hidden) = tokio::try_join!(self.query("status", &options), self.hidden_changes())?;
+        let changed = split_nul(&changed).filter_map(|line| line.get(3..)).map(str::to_owned);
+        Ok(Vec::from_iter(changed.chain(hidden).collect::<BTreeSet<_>>()))
     }
 
     /// The short ID and the message of each commit in `range` that has this text in its message, newest first. If there
@@ -130,6 +134,14 @@ impl Git {
         stdin_text: &str,
     ) -> Result<String, GitError> {
         let mut command = Command::from(git_in(&self.root));
+        if let Some(index_file) = &self.index_file {
+            command.env("GIT_INDEX_FILE", index_file).args([
+                "-c",
+                "core.ignoreStat=false",
+                "-c",
+                "core.splitIndex=false",
+            ]);
+        }
         command.arg(subcommand).args(options);
         // File names must not be read as globs. `GIT_LITERAL_PATHSPECS` prevents that too, but hooks would inherit it.
         let files = files.map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
@@ -143,7 +155,7 @@ impl Git {
         // Only `add` and `commit` receive Ctrl-C, because they may wait for a hook, a filter or a passphrase. The rest
         // must finish: a killed query would look like a git failure, and cleanup after a commit depends on them.
         if !["add", "commit"].contains(&subcommand) {
-            program::shield_from_interrupt(command.as_std_mut());
+            program::tie_to_this_process(command.as_std_mut());
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(GitError::Spawn)?;

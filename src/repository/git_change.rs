@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::files::{Edits, folder};
 use super::git::{Git, GitError};
+use super::git_marks::MarkedFile;
 
-/// The file in the git directory that keeps what [`PendingChange::undo`] takes out of files that kapr has not edited.
-const UNDONE_PATCH: &str = "KAPR_UNDONE";
+/// Starts the names in the git directory that keep what [`PendingChange::undo`] takes out, unless kapr has written it.
+const UNDONE: &str = "KAPR_UNDONE";
 
 /// An edit that has been written to the work tree.
 pub(crate) struct PendingChange<'a> {
@@ -19,10 +20,24 @@ pub(crate) struct PendingChange<'a> {
     originals: &'a Edits,
     /// The files that were opened for writing.
     written: BTreeSet<String>,
+    /// What kapr has written to them. A removed file is empty.
+    edits: Edits,
+    /// Those of them whose marks are lifted until the change ends.
+    marked: Vec<MarkedFile>,
     /// The files that had uncommitted changes before the edit. They are the user's.
     dirty: BTreeSet<String>,
     /// The commit, once git has made it.
     commit: Option<String>,
+}
+
+/// What an undo has done with changes that were not kapr's.
+#[derive(Default)]
+pub(crate) struct Undone {
+    /// Each edited file that someone else has changed since, with the copy of that content. Without a copy, the file is
+    /// not restored.
+    pub copies: Vec<(String, Option<PathBuf>)>,
+    /// The changes to other files.
+    pub patch: Option<PathBuf>,
 }
 
 impl Git {
@@ -38,9 +53,14 @@ impl Git {
             self.run_on("checkout", &["--quiet", "--ignore-skip-worktree-bits"], &missing).await?;
         }
         let dirty = self.diff_names(&[&parent]).await?;
-        let mut change = PendingChange { git: self, parent, originals, written: BTreeSet::new(), dirty, commit: None };
+        let mut marked = self.marked_files().await?;
+        marked.retain(|file| files.contains_key(&file.path));
+
+        let (written, edits) = (BTreeSet::new(), files.clone());
+        let mut change = PendingChange { git: self, parent, originals, written, edits, marked, dirty, commit: None };
         if let Err(error) = change.write(files).await {
             change.restore_written().await;
+            change.finish().await;
             return Err(error);
         }
         Ok(change)
@@ -91,6 +111,7 @@ impl Git {
 
 impl PendingChange<'_> {
     async fn write(&mut self, files: &Edits) -> Result<(), GitError> {
+        self.git.set_marks(&self.marked, false).await?;
         for (file, text) in files {
             let failed = |error| GitError::File { file: file.clone(), error };
             let original = self.originals.get(file);
@@ -114,6 +135,11 @@ impl PendingChange<'_> {
             io::Write::write_all(&mut opened, text.as_bytes()).map_err(failed)?;
         }
         self.git.run_on("add", &["--intent-to-add"], &self.new_files()).await.map(drop)
+    }
+
+    /// Puts the marks back. Best effort: the work is done.
+    pub(crate) async fn finish(self) {
+        let _ = self.git.set_marks(&self.marked, true).await;
     }
 
     fn new_files(&self) -> BTreeSet<String> {
@@ -192,37 +218,66 @@ impl PendingChange<'_> {
         Ok(leftovers)
     }
 
-    /// Takes back the commit, the edit and what hooks have made of it. The user may have changed another file meanwhile,
-    /// so the changes to other files are saved as a patch, whose path is returned.
+    /// Takes back the commit, the edit and what hooks have made of it. The user may have saved a file meanwhile, so
+    /// whatever kapr has not written is saved first.
     ///
     /// Failures are ignored, so that the cause of the undo is the error that is reported.
-    pub(crate) async fn undo(self) -> Option<PathBuf> {
+    pub(crate) async fn undo(self) -> Undone {
         if let Some(commit) = &self.commit {
             let committed = self.committed_files().await.unwrap_or_default();
             let _ = self.git.query("update-ref", &["HEAD", &self.parent, commit]).await;
             let _ = self.reset_index(&committed).await;
         }
-        self.restore_written().await;
+        let undone = Undone { copies: self.restore_written().await, patch: self.restore_others().await };
+        self.finish().await;
+        undone
+    }
+
+    /// Returns the path of the patch that has their changes.
+    async fn restore_others(&self) -> Option<PathBuf> {
         let others = self.hook_files().await.ok().filter(|others| !others.is_empty())?;
         let options =
             ["--binary", "--no-color", "--no-ext-diff", "--no-textconv", "--src-prefix=a/", "--dst-prefix=b/"];
         // git writes the bytes, which need not be UTF-8, and no later undo overwrites them.
-        let path = self.git.save(&format!("{UNDONE_PATCH}.{}.patch", std::process::id()), "").await.ok()?;
+        let path = self.git.save(&format!("{UNDONE}.{}.patch", std::process::id()), "").await.ok()?;
         let output = format!("--output={}", path.display());
         self.git.run_on("diff", &[&options[..], &[&output, &self.parent]].concat(), &others).await.ok()?;
         self.git.run_on("checkout", &["--quiet", &self.parent], &others).await.ok()?;
         Some(path)
     }
 
-    async fn restore_written(&self) {
+    /// Returns [`Undone::copies`].
+    async fn restore_written(&self) -> Vec<(String, Option<PathBuf>)> {
         let options = ["--cached", "--force", "--quiet", "--ignore-unmatch"];
         let _ = self.git.run_on("rm", &options, &self.new_files()).await;
+
+        let mut copies = Vec::new();
         for file in &self.written {
             let path = self.git.root.join(file);
+            let content = std::fs::read(&path).unwrap_or_default();
+            if !content.is_empty() && self.edits.get(file).is_none_or(|text| text.as_bytes() != content) {
+                let copy = self.save_copy(file, &content).await;
+                let is_saved = copy.is_some();
+                copies.push((file.clone(), copy));
+                if !is_saved {
+                    continue;
+                }
+            }
+
             let _ = match self.originals.get(file) {
                 Some(original) => std::fs::write(path, original),
                 None => std::fs::remove_file(path),
             };
         }
+        copies
+    }
+
+    async fn save_copy(&self, file: &str, content: &[u8]) -> Option<PathBuf> {
+        let git_directory = self.git.query("rev-parse", &["--absolute-git-dir"]).await.ok()?;
+        let directory =
+            tempfile::Builder::new().prefix(&format!("{UNDONE}.")).tempdir_in(git_directory.trim_end()).ok()?;
+
+        let path = directory.keep().join(Path::new(file).file_name()?);
+        std::fs::write(&path, content).ok().map(|()| path)
     }
 }

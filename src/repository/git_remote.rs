@@ -53,6 +53,7 @@ impl Git {
         command.args(["-c", "credential.interactive=false"]);
         command.arg(subcommand).args(options).args(["--", remote, name]);
         command.envs(WITHOUT_PROMPTS).stdin(Stdio::null()).kill_on_drop(true);
+        program::tie_to_this_process(command.as_std_mut());
 
         let output = program::wait_for(command.output()).await.ok()?;
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())

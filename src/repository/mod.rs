@@ -29,6 +29,7 @@ pub(crate) mod git;
 pub(crate) mod git_change;
 pub(crate) mod git_commits;
 pub(crate) mod git_history;
+pub(crate) mod git_marks;
 pub(crate) mod git_remote;
 pub(crate) mod git_revert;
 mod git_tree;

@@ -20,6 +20,7 @@ use crate::repository::committed::SourceQuery;
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
+use crate::repository::git_marks::MarkedFile;
 use crate::repository::live::{LiveSource, OtherRelease};
 use crate::repository::{
     Advice, Fit, Naming, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck,
@@ -45,6 +46,8 @@ pub(crate) struct Planner {
     installed: Arc<AsyncMutex<BTreeMap<String, gitops::InstalledReleases>>>,
     /// The files that are modified or untracked.
     pub dirty: Vec<String>,
+    /// Those of them whose change a mark hides from git.
+    pub marked: Vec<MarkedFile>,
 }
 
 /// Where the resources of a workload may come from.
@@ -90,6 +93,8 @@ impl Planner {
         let repository =
             blocking(&tools, signals, build_index).await?.map_err(|error| CommandError::refused(error.to_string()))?;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
+        let mut marked = if dirty.is_empty() { Vec::new() } else { git.marked_files().await? };
+        marked.retain(|file| dirty.contains(&file.path));
         Ok(Self {
             repository: Arc::new(Mutex::new(repository)),
             options,
@@ -98,6 +103,7 @@ impl Planner {
             custom_resources: None,
             installed: Arc::default(),
             dirty,
+            marked,
         })
     }
 

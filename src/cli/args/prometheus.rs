@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, Args, Command, FromArgMatches as _};
 use super::global::choice;
 use crate::cli::environment;
 use crate::core::analysis::source::sigv4::SigV4;
-use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
+use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport, label_name_error};
 use crate::error::{CommandError, CommandResult};
 
 /// Prometheus connection flags.
@@ -75,7 +75,7 @@ pub struct PrometheusFlags {
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_pair)]
     pub prometheus_header_file: Vec<(String, String)>,
     /// Label matcher to add to every query, such as cluster=prod-1
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
     pub prometheus_label: Vec<(String, String)>,
     /// Names of the namespace, pod and container labels after relabeling, such as `pod=kubernetes_pod_name`
     #[arg(long, value_name = "LABEL=NAME[,LABEL=NAME]")]
@@ -125,6 +125,11 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE".to_owned()),
     }
+}
+
+fn parse_label(text: &str) -> Result<(String, String), String> {
+    let (name, value) = parse_pair(text)?;
+    label_name_error(&name).map_or(Ok((name, value)), Err)
 }
 
 impl PrometheusFlags {
@@ -248,5 +253,7 @@ mod tests {
     fn variables_have_the_rules_of_their_flags() {
         assert!(read(&[("KAPR_PROMETHEUS_URL", "https://p.example"), ("KAPR_PROMETHEUS_SERVICE", "a/b:80")]).is_err());
         assert!(read(&[("KAPR_PROMETHEUS_INSECURE_SKIP_TLS_VERIFY", "maybe")]).is_err());
+        assert!(read(&[("KAPR_PROMETHEUS_LABEL", r#"a"b=x"#)]).is_err());
+        assert!(read(&[("KAPR_PROMETHEUS_LABEL", r#"k8s.cluster.name=a"b"#)]).is_ok());
     }
 }

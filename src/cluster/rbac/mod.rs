@@ -1,7 +1,9 @@
 //! The RBAC permissions that kapr needs, access reviews for them, and manifests that grant them. Callers decide whether
 //! a missing permission is fatal.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod manifests;
+mod service;
+
 use std::fmt;
 
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -10,8 +12,9 @@ use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessR
 use kube::Api;
 use kube::api::PostParams;
 
+pub(crate) use self::manifests::{CLUSTER_EXPOSURE, Grantee, grant_yaml, reference_yaml};
+pub(crate) use self::service::ServiceAccess;
 use super::errors::OperationError;
-use crate::core::base::digest::hex_digest;
 
 /// The feature that needs a permission. Each has its own `ClusterRole` in `docs/rbac.yaml`, because their risks differ:
 /// eviction can delete any pod in the namespace, and persistence can mutate any object in the cluster.
@@ -19,6 +22,8 @@ use crate::core::base::digest::hex_digest;
 pub enum RbacFeature {
     /// `rollout`, `plan`, `status`, `resume`, `rollback`, `abort`, `history`.
     Rollout,
+    /// The optional reads of [`Self::Rollout`] and [`Self::Evict`] that no Role can grant.
+    Cluster,
     /// `rollout --analyze` with a Prometheus inside the cluster, in its namespace.
     Analyze,
     /// `evict` and `rollout --on-deferred evict`.
@@ -289,6 +294,10 @@ const READ_OWNERS: &[PermissionRule] = &[
 pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
     let rules = match feature {
         RbacFeature::Rollout => ROLLOUT,
+        RbacFeature::Cluster => {
+            let all = [RbacFeature::Rollout, RbacFeature::Evict].into_iter().flat_map(permissions_for);
+            return all.filter(|permission| !permission.namespaced).collect();
+        }
         RbacFeature::Analyze => ANALYZE,
         RbacFeature::Evict => EVICT,
         RbacFeature::Surge => SURGE,
@@ -320,17 +329,25 @@ pub async fn missing_permissions(
     namespace: &str,
     permissions: &[Permission],
 ) -> Result<Vec<Permission>, OperationError> {
-    let reviews = &Api::<SelfSubjectAccessReview>::all(client.clone());
     let review = |permission: Permission| async move {
-        let operation = format!("check the permission to {permission}");
-        match reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await {
-            Ok(SelfSubjectAccessReview { status: Some(status), .. }) => Ok((!status.allowed).then_some(permission)),
-            Ok(_) => Err(OperationError { operation, reason: "the access review has no status".to_owned() }),
-            Err(error) => Err(OperationError::new(operation, &error)),
-        }
+        let is_allowed = is_allowed(client, &permission, access_review(&permission, namespace)).await?;
+        Ok((!is_allowed).then_some(permission))
     };
     let results = futures::stream::iter(permissions.iter().copied()).map(review).buffered(MAX_CONCURRENT_REVIEWS);
     results.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
+}
+
+async fn is_allowed(
+    client: &kube::Client,
+    permission: &Permission,
+    review: SelfSubjectAccessReview,
+) -> Result<bool, OperationError> {
+    let operation = format!("check the permission to {permission}");
+    match Api::<SelfSubjectAccessReview>::all(client.clone()).create(&PostParams::default(), &review).await {
+        Ok(SelfSubjectAccessReview { status: Some(status), .. }) => Ok(status.allowed),
+        Ok(_) => Err(OperationError { operation, reason: "the access review has no status".to_owned() }),
+        Err(error) => Err(OperationError::new(operation, &error)),
+    }
 }
 
 /// Builds the review of one permission. The subresource must go in its own field: otherwise `pods/resize` is read as a
@@ -357,125 +374,6 @@ pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> 
     let response = response.map_err(|error| OperationError::new("determine the current user", &error))?;
     let info = response.status.and_then(|status| status.user_info);
     Ok(info.and_then(|info| info.username).unwrap_or_else(|| "system:anonymous".to_owned()))
-}
-
-/// Manifests that grant exactly these permissions to `user`: a Role and binding in `namespace`, and a `ClusterRole` and
-/// binding for cluster-wide permissions. An empty namespace means all.
-///
-/// Names are content hashes, so applying a second grant does not replace the first.
-pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
-    let (namespaced, cluster_wide): (Vec<Permission>, Vec<Permission>) =
-        permissions.iter().copied().partition(|permission| permission.namespaced && !namespace.is_empty());
-    let mut documents = Vec::new();
-    for (kind, namespace, permissions) in [("Role", Some(namespace), namespaced), ("ClusterRole", None, cluster_wide)] {
-        if !permissions.is_empty() {
-            let name = grant_name(&permissions, user);
-            documents.extend([role(kind, &name, namespace, &permissions), binding(kind, &name, namespace, user)]);
-        }
-    }
-    documents.join("---\n")
-}
-
-/// Generates `docs/rbac.yaml`, with one role per feature.
-pub(crate) fn reference_yaml() -> String {
-    let [(namespaced, of_rollout), (evict, of_evict)]: [(Vec<Permission>, Vec<Permission>); 2] =
-        [RbacFeature::Rollout, RbacFeature::Evict]
-            .map(|feature| permissions_for(feature).into_iter().partition(|permission| permission.namespaced));
-    let mut text = String::from(
-        "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
-         # Bind kapr-rollout in each namespace where pods are resized:\n\
-         #   kubectl create rolebinding kapr-rollout --clusterrole=kapr-rollout --user=NAME -n NAMESPACE\n\
-         # For -A, bind it and the other roles with a ClusterRoleBinding instead; `kubectl kapr check -A` checks that.\n\
-         # kapr-cluster (one ClusterRoleBinding) lets plans check node capacity, lets evict look for a node for each\n\
-         # replacement, and lets runs detect pending persistence policies.\n\
-         # Bind kapr-analyze in the namespace of a Prometheus that is queried through the API server. A Prometheus that is\n\
-         # queried by URL does not need it.\n\
-         # kapr-evict can delete any pod of the namespace it is bound in; kapr-persist can change any object of the\n\
-         # cluster at admission. Bind them only to trusted users.\n\
-         # kapr-surge (optional, beside kapr-evict) can change any pod of its namespace. evict --node also needs kapr-cluster.\n\
-         # kapr-adopt can change every workload of its namespace, as the role edit can. Its permission to create pods is\n\
-         # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.\n\
-         # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n\
-         # kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,\n\
-         # with their inline values, instead of guessing a source.\n",
-    );
-    let roles = [
-        ("kapr-rollout", namespaced),
-        ("kapr-cluster", [of_rollout, of_evict].concat()),
-        ("kapr-analyze", permissions_for(RbacFeature::Analyze)),
-        ("kapr-evict", evict),
-        ("kapr-surge", permissions_for(RbacFeature::Surge)),
-        ("kapr-persist", permissions_for(RbacFeature::Persist)),
-        ("kapr-adopt", permissions_for(RbacFeature::Adopt)),
-        ("kapr-verify-startup", permissions_for(RbacFeature::VerifyStartup)),
-        ("kapr-read-owners", permissions_for(RbacFeature::ReadOwners)),
-    ];
-    text.push_str(&roles.map(|(name, permissions)| role("ClusterRole", name, None, &permissions)).join("---\n"));
-    text
-}
-
-fn grant_name(permissions: &[Permission], user: &str) -> String {
-    const HASH_DIGITS: usize = 8;
-    let lines = std::iter::once(user.to_owned()).chain(permissions.iter().map(ToString::to_string));
-    format!("kapr-{}", hex_digest(lines.collect::<Vec<_>>().join("\n"), HASH_DIGITS))
-}
-
-fn role(kind: &str, name: &str, namespace: Option<&str>, permissions: &[Permission]) -> String {
-    format!("{}rules:\n{}", manifest_header(kind, name, namespace), rules(permissions))
-}
-
-/// The order of verbs in a rule.
-const VERB_ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
-
-/// Formats RBAC rules, grouping resources that have the same verbs.
-fn rules(permissions: &[Permission]) -> String {
-    let mut verbs_by_resource: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
-    for permission in permissions.iter().filter(|permission| permission.name.is_none()) {
-        let verb_index = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
-        verbs_by_resource.entry((permission.group, permission.resource_path())).or_default().insert(verb_index);
-    }
-    let mut resources_by_verbs: BTreeMap<(&str, BTreeSet<usize>), Vec<String>> = BTreeMap::new();
-    for ((group, resource), verb_indexes) in verbs_by_resource {
-        resources_by_verbs.entry((group, verb_indexes)).or_default().push(resource);
-    }
-    let list = |items: &[String]| items.iter().map(|item| format!("{item:?}")).collect::<Vec<_>>().join(", ");
-    let rule = |((group, verb_indexes), resources): ((&str, BTreeSet<usize>), Vec<String>)| {
-        let verbs: Vec<String> = verb_indexes.into_iter().map(|verb_index| VERB_ORDER[verb_index].to_owned()).collect();
-        let (resources, verbs) = (list(&resources), list(&verbs));
-        format!("- apiGroups: [{group:?}]\n  resources: [{resources}]\n  verbs: [{verbs}]\n")
-    };
-    resources_by_verbs.into_iter().map(rule).chain(permissions.iter().filter_map(rule_for_one_object)).collect()
-}
-
-fn rule_for_one_object(permission: &Permission) -> Option<String> {
-    let Permission { group, resource, verb, name, .. } = permission;
-    let name = (*name)?;
-    Some(format!(
-        "- apiGroups: [{group:?}]\n  resources: [{resource:?}]\n  resourceNames: [{name:?}]\n  verbs: [{verb:?}]\n"
-    ))
-}
-
-fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> String {
-    let account = user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
-    let subject = match account {
-        Some((namespace, account)) => {
-            format!("- kind: ServiceAccount\n  name: {account}\n  namespace: {namespace}\n")
-        }
-        // JSON quoting yields a valid YAML string for any name.
-        None => {
-            format!("- apiGroup: rbac.authorization.k8s.io\n  kind: User\n  name: {}\n", serde_json::Value::from(user))
-        }
-    };
-    format!(
-        "{}roleRef:\n  apiGroup: rbac.authorization.k8s.io\n  kind: {kind}\n  name: {name}\nsubjects:\n{subject}",
-        manifest_header(&format!("{kind}Binding"), name, namespace)
-    )
-}
-
-fn manifest_header(kind: &str, name: &str, namespace: Option<&str>) -> String {
-    let namespace = namespace.map_or_else(String::new, |namespace| format!("  namespace: {namespace}\n"));
-    let labels = "  labels: {app.kubernetes.io/name: kubectl-kapr}\n";
-    format!("apiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\nmetadata:\n  name: {name}\n{namespace}{labels}")
 }
 
 #[cfg(test)]

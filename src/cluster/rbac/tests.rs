@@ -1,5 +1,7 @@
 //! The permission tables, access reviews and generated RBAC manifests.
 
+use std::collections::BTreeSet;
+
 use super::*;
 
 const ALL_FEATURES: [RbacFeature; 8] = [

@@ -8,6 +8,7 @@ use super::{Check, Group};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::environment::{self, Scope};
 use crate::cluster::client::connection::Connection;
+use crate::cluster::discovery::has_no_pods;
 use crate::cluster::resources::provider;
 use crate::cluster::service_client::ServiceClient;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
@@ -20,6 +21,7 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::analysis::source::clusters::MixedClusters;
 use crate::engine::preflight::{find_http_source, skew};
 use crate::metrics::{Metrics as _, MetricsError, Prometheus, detect, discover};
+use crate::render::preflight::grant_hint;
 use crate::render::term::text::sanitize;
 
 /// With a larger skew, samples would be attributed to the wrong phase of a resize.
@@ -51,7 +53,10 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
     };
     let reading = match server.read_clock().await {
         Ok(reading) => reading,
-        Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
+        Err(error) => {
+            let hint = error.grant_command().map_or_else(|| hint.into(), grant_hint);
+            return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)];
+        }
     };
     let now = environment::current().now();
     let skew = skew(reading, now);
@@ -62,7 +67,19 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
+    if let Some(not_checked) = without_pods(connection).await {
+        return vec![reachability, not_checked];
+    }
     vec![reachability, available_metrics_check(connection, server, source, now).await]
+}
+
+/// Without pods, a server rightly has no series.
+async fn without_pods(connection: &Connection) -> Option<Check> {
+    let namespace = &connection.namespace;
+    has_no_pods(&connection.read, namespace).await.then(|| {
+        let text = format!("not checked: the metrics of namespace {namespace}, which has no pods");
+        Check::warn("prometheus-metrics", text, "pass -n with a namespace that has pods")
+    })
 }
 
 /// Checks which evaluators have the metrics they need for the namespace's pods.
@@ -163,6 +180,11 @@ async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) 
             checks
         }
         Err(failure) => {
+            if failure.lacks_series
+                && let Some(not_checked) = without_pods(connection).await
+            {
+                return vec![not_checked];
+            }
             let details = std::iter::once(&failure.reason).chain(failure.candidates.iter().take(MAX_LISTED_CANDIDATES));
             let text = details.map(String::as_str).collect::<Vec<_>>().join("; ");
             vec![Check::warn(ID, sanitize(&text).into_owned(), naming_hint(connection).await)]

@@ -1,5 +1,6 @@
 //! `kubectl kapr check`: read-only checks of a rollout's prerequisites.
 
+mod grant;
 mod metrics;
 mod permissions;
 
@@ -14,6 +15,7 @@ use jiff::SignedDuration;
 use serde::Serialize;
 use serde_json::json;
 
+use self::grant::Grants;
 use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, Scope, feature_name, namespace_check};
 use crate::cli::args::global::{KubeFlags, OutputFlags, choice};
@@ -27,7 +29,7 @@ use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks};
 use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
 use crate::cluster::errors::OperationError;
-use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, user_name};
+use crate::cluster::rbac::RbacFeature;
 use crate::core::base::exit::Exit;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::record::persist::supports_policies;
@@ -44,6 +46,9 @@ use crate::render::term::text::{sanitize, wrap_hanging};
 #[derive(Args, Clone, Debug, Default)]
 pub struct CheckArgs {
     /// Print only the RBAC manifests that grant the permissions a feature is missing
+    ///
+    /// The plain flag prints Roles for a rollout, and for the Service of Prometheus. With cluster, it prints the optional
+    /// reads of all namespaces.
     #[arg(long, value_name = "FEATURE", value_parser = grant_parser(), num_args = 0..=1, require_equals = true, default_missing_value = "rollout")]
     pub grant: Option<RbacFeature>,
     /// Check the permissions in all namespaces, as needed to run other commands with -A
@@ -55,9 +60,9 @@ pub struct CheckArgs {
 
 /// The values of `--grant`.
 fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
-    use RbacFeature::{Adopt, Evict, Persist, ReadOwners, Rollout, Surge, VerifyStartup};
+    use RbacFeature::{Adopt, Cluster, Evict, Persist, ReadOwners, Rollout, Surge, VerifyStartup};
     choice(
-        [Rollout, Evict, Surge, Persist, Adopt, VerifyStartup, ReadOwners]
+        [Rollout, Cluster, Evict, Surge, Persist, Adopt, VerifyStartup, ReadOwners]
             .map(|feature| (PossibleValue::new(feature_name(feature)), feature)),
     )
 }
@@ -157,12 +162,13 @@ pub(crate) async fn run(
     let open = Connection::open(kube.connect_options(), environment::for_connections(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
     let scope = if args.all_namespaces { Scope::Cluster } else { Scope::Namespace(&connection.namespace) };
+    let grants = Grants { connection: &connection, scope, prometheus: &args.prometheus };
     if let Some(feature) = args.grant {
-        return print_grant(&connection, scope, feature, mode, &kube.connection_flags(), out).await;
+        return print_grant(grants, feature, mode, &kube.connection_flags(), out).await;
     }
     let metrics =
         progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
-    let report = progress::during(mode, "checking the cluster", None, build_report(&connection, scope, metrics)).await;
+    let report = progress::during(mode, "checking the cluster", None, build_report(grants, metrics)).await;
     if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
@@ -172,15 +178,15 @@ pub(crate) async fn run(
 }
 
 async fn print_grant(
-    connection: &Connection,
-    scope: Scope<'_>,
+    grants: Grants<'_>,
     feature: RbacFeature,
     mode: Mode,
     flags: &ConnectionFlags,
     out: &mut dyn Write,
 ) -> CommandResult {
+    let scope = grants.scope;
     let (manifests, exit) =
-        progress::during(mode, "checking permissions", None, review_feature(connection, scope, feature)).await?;
+        progress::during(mode, "checking permissions", None, review_feature(grants, feature)).await?;
     if let Some(manifests) = manifests {
         out.write_all(manifests.as_bytes())?;
     } else {
@@ -199,41 +205,27 @@ fn details_hint(scope: Scope<'_>) -> Hint {
 
 /// The RBAC manifests for the permissions that `feature` is missing, and the exit code of a full `check`. The metrics
 /// and machine checks are skipped: they only warn, so they cannot change the exit code.
-async fn review_feature(
-    connection: &Connection,
-    scope: Scope<'_>,
-    feature: RbacFeature,
-) -> CommandResult<(Option<String>, Exit)> {
+async fn review_feature(grants: Grants<'_>, feature: RbacFeature) -> CommandResult<(Option<String>, Exit)> {
+    let Grants { connection, scope, .. } = grants;
     let unknown = |reason: &str| {
         CommandError::refused(format!("cannot determine the missing permissions: {reason}")).hint(details_hint(scope))
     };
     let (server, version) = server_group(connection, scope).await;
     let Some(version) = version else { return Err(unknown("the API server is not reachable")) };
     let reviews = AccessReviews::run(connection, scope, supports_policies(version.minor)).await;
-    let missing = reviews.missing(feature).map_err(|reason| unknown(&reason))?;
-    let manifests = grant_manifests(connection, scope, missing).await;
+    let manifests = grants.manifests(&reviews, feature).await.map_err(|reason| unknown(&reason))?;
     Ok((manifests, exit_for(Report::new(vec![server, reviews.group(scope)], None).success)))
 }
 
 /// Checks the cluster, the permissions and this machine. Includes `metrics` only if the API server is reachable.
-async fn build_report(connection: &Connection, scope: Scope<'_>, metrics: Group) -> Report {
+async fn build_report(grants: Grants<'_>, metrics: Group) -> Report {
+    let Grants { connection, scope, .. } = grants;
     let (server, version) = server_group(connection, scope).await;
     let Some(version) = version else { return Report::new(vec![server, machine_group(connection)], None) };
     let reviews = AccessReviews::run(connection, scope, supports_policies(version.minor)).await;
     let groups = vec![server, reviews.group(scope), metrics, machine_group(connection)];
     // A failed review is already a warning in the permissions group.
-    let missing = reviews.missing(RbacFeature::Rollout).unwrap_or_default();
-    Report::new(groups, grant_manifests(connection, scope, missing).await)
-}
-
-/// The RBAC manifests that grant the missing permissions to the current user. `None` if none are missing.
-async fn grant_manifests(connection: &Connection, scope: Scope<'_>, missing: &[Permission]) -> Option<String> {
-    if missing.is_empty() {
-        return None;
-    }
-    // If the user name is unknown, the manifests get a placeholder.
-    let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-    Some(grant_yaml(missing, scope.namespace(), &user))
+    Report::new(groups, grants.manifests(&reviews, RbacFeature::Rollout).await.unwrap_or_default())
 }
 
 /// Checks the API server. Also returns its version if it is reachable.

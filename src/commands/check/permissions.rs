@@ -100,6 +100,19 @@ impl AccessReviews {
         }
     }
 
+    /// What `--grant` prints for the feature. The optional reads of the whole cluster need a grant of their own.
+    pub(super) fn to_grant(&self, feature: RbacFeature, scope: Scope<'_>) -> Result<Vec<Permission>, String> {
+        let of_cluster = permissions_for(RbacFeature::Cluster);
+        if feature == RbacFeature::Cluster {
+            let missing = [self.missing(RbacFeature::Rollout)?, self.missing(RbacFeature::Evict)?].concat();
+            return Ok(missing.into_iter().filter(|permission| of_cluster.contains(permission)).collect());
+        }
+
+        let mut missing = self.missing(feature)?.to_vec();
+        missing.retain(|permission| matches!(scope, Scope::Cluster) || !of_cluster.contains(permission));
+        Ok(missing)
+    }
+
     /// The permissions section of the report.
     pub(super) fn group(&self, scope: Scope<'_>) -> Group {
         let may_roll_out = self
@@ -137,6 +150,7 @@ async fn absent_api_groups(connection: &Connection) -> Vec<&'static str> {
 pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
     match feature {
         RbacFeature::Rollout => "rollout",
+        RbacFeature::Cluster => "cluster",
         RbacFeature::Analyze => "analyze",
         RbacFeature::Evict => "evict",
         RbacFeature::Surge => "surge",
@@ -159,7 +173,9 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>
         checks.extend(by_resource(missing).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
     }
-    let grant = scope.check_command().with_flags(&format!(" --grant={name}"));
+    let needs_only_cluster = feature == RbacFeature::Evict && missing.iter().all(|permission| !permission.namespaced);
+    let granting = if needs_only_cluster { feature_name(RbacFeature::Cluster) } else { name };
+    let grant = scope.check_command().with_flags(&format!(" --grant={granting}"));
     let hint = hint!["`", grant, "` prints the RBAC manifests"];
     let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
@@ -192,7 +208,8 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>
 fn missing_permission_check(verbs_and_resource: &str, permission: Permission) -> Check {
     let resource = permission.resource_path().replace('/', "-");
     let text = format!("no permission to {verbs_and_resource}");
-    let hint = format!("needed to {}", permission.why);
+    let grant = if permission.namespaced { "" } else { "; see --grant=cluster" };
+    let hint = format!("needed to {}{grant}", permission.why);
     if permission.required {
         Check::fail(format!("right-{resource}"), text, hint)
     } else {

@@ -26,6 +26,7 @@ use crate::repository::git::Git;
 use crate::repository::{Placement, plugin_note};
 use crate::workflows::branch::{Chosen, Identity};
 use crate::workflows::planner::Confirmation;
+use crate::workflows::planner::Planner;
 use crate::workflows::validated_values::WorkloadState;
 
 #[derive(Default)]
@@ -307,7 +308,7 @@ fn check_placed(
     if is_unchecked && writes_validated {
         reject_unhealthy(chooser.args, present)?;
     }
-    reject_dirty(chooser.git, &chooser.planner.dirty, &item.placement)
+    reject_dirty(chooser.git, chooser.planner, &item.placement)
 }
 
 /// The inner error refuses only this workload.
@@ -397,15 +398,21 @@ fn report(name: &str, item: &CommitItem) {
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
 /// input of the render, because the edit would be verified against contents that git does not have.
-fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandResult<()> {
+fn reject_dirty(git: &Git, planner: &Planner, placement: &Placement) -> CommandResult<()> {
     let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
-    let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
+    let dirty = planner.dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
     if dirty.is_empty() {
         return Ok(());
     }
     let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
-    let stash =
-        format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
+    let git = format!("git -C {}", shell_quote(&git.root.to_string_lossy()));
+    let mut commands = Vec::new();
+    for file in planner.marked.iter().filter(|file| dirty.contains(&file.path.as_str())) {
+        commands
+            .extend(file.marks().map(|mark| format!("{git} update-index --no-{mark} -- {}", shell_quote(&file.path))));
+    }
+    commands.push(format!("{git} stash push --include-untracked -- {files}"));
+    let stash = commands.join(" && ");
     let message = format!("{} has uncommitted changes", dirty.join(", "));
     Err(CommandError::refused(message).hint(hint!["commit or stash them first: ", shell(stash)]))
 }

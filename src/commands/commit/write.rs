@@ -10,7 +10,7 @@ use crate::render::commit_message::{EditSummary, prefixed};
 use crate::render::term::text::{plural, sanitize, shell_quote};
 use crate::repository::Repository;
 use crate::repository::files::Edits;
-use crate::repository::git_change::PendingChange;
+use crate::repository::git_change::{PendingChange, Undone};
 use crate::workflows::renderers::interrupted;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
@@ -80,6 +80,7 @@ impl Chooser<'_> {
             change.undo().await;
             return Err(error.into());
         }
+        change.finish().await;
         for item in items {
             item.is_staged = !item.placement.files.is_empty();
         }
@@ -100,7 +101,7 @@ impl Chooser<'_> {
             let name = workload_label(&item.recommendation.workload);
             let failed = move |error: CommandError| {
                 let kind = if commits == 0 { error.kind } else { ErrorKind::PartiallyDone };
-                CommandError { kind, ..error }.hint(format!("the files of {name} are unchanged"))
+                CommandError { kind, ..error }.hint(format!("the edit of {name} was undone"))
             };
             // Plan again if a file differs from what the edit expects: a git hook may have reformatted it in an earlier
             // commit.
@@ -144,15 +145,23 @@ impl Chooser<'_> {
     async fn commit_or_undo(&self, item: &CommitItem) -> CommandResult<Commit> {
         let mut change = self.git.write(&item.placement.files, &item.placement.original_files).await?;
         let error = match self.commit_through_hooks(item, &mut change).await {
-            Ok(commit) => return Ok(commit),
+            Ok(commit) => {
+                change.finish().await;
+                return Ok(commit);
+            }
             Err(error) => error,
         };
-        Err(match change.undo().await {
-            Some(patch) => {
-                error.hint(format!("the changes to other files were undone, and saved in {}", patch.display()))
+
+        let Undone { copies, patch } = change.undo().await;
+        let of_copies = copies.into_iter().map(|(file, copy)| match copy {
+            Some(copy) => {
+                format!("{file} was changed during the commit, and that content is saved in {}", copy.display())
             }
-            None => error,
-        })
+            None => format!("{file} was changed during the commit, so it still has that change and kapr's edit"),
+        });
+        let of_patch =
+            patch.map(|patch| format!("the changes to other files were undone, and saved in {}", patch.display()));
+        Err(of_copies.chain(of_patch).fold(error, CommandError::hint))
     }
 
     /// A hook that fails after changing files expects them to be staged, and the commit to be repeated.

@@ -15,6 +15,7 @@ use super::evaluators::{
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::analysis::measurement::decimal::{Decimal, DecimalError};
+use crate::core::analysis::source::label_name_error;
 use crate::core::base::quote::quote;
 use crate::core::model::recommendation::duration_text;
 
@@ -297,6 +298,9 @@ impl AnalysisPolicy {
         }
         if let Some(error) = self.prometheus.label_names.validation_error() {
             return Some(format!("labelNames: {error}"));
+        }
+        if let Some(error) = self.prometheus.labels.keys().find_map(|name| label_name_error(name)) {
+            return Some(format!("labels: {error}"));
         }
         if self.control == ControlMode::None
             && spec(http_requests::LATENCY).is_some_and(|spec| spec.threshold.is_none())

@@ -69,6 +69,8 @@ pub enum PreflightError {
     },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
+    /// The user may not query the Service of Prometheus. `check` prints the Role for it.
+    MetricsForbidden { message: String, check: Box<Suggestion> },
     /// The analysis could not reach a verdict: a query error, or a reason from `core/analysis/`, most of which are also
     /// warnings of `--analyze auto`.
     AnalysisUnusable(String),

@@ -184,9 +184,8 @@ impl PreflightRunner<'_> {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn query_failed(error: MetricsError) -> PreflightError {
-    PreflightError::AnalysisUnusable(error.to_string())
+    error.into_refusal(PreflightError::AnalysisUnusable)
 }
 
 fn announce_evaluators(report: &mut PreflightReport, summary: String) {

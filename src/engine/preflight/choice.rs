@@ -63,7 +63,7 @@ impl PreflightRunner<'_> {
                 let reason = GapReason::NoPrometheus(format!("the discovered one is unusable: {error}"));
                 report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
             }
-            Err(error) if is_by_default => {
+            Err(error) if is_by_default && !matches!(error, PreflightError::MetricsForbidden { .. }) => {
                 let message = format!("{error}; to go on without the default checks, add --verify=false");
                 report.analysis_check = Err(PreflightError::MetricsUnavailable(message));
             }

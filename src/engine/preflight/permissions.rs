@@ -76,7 +76,7 @@ impl PreflightRunner<'_> {
             needed_for,
             namespace: namespace.to_owned(),
             permissions,
-            rbac_manifest: grant_yaml(missing, namespace, &user),
+            rbac_manifest: grant_yaml(missing, namespace, user.as_str()),
         }
     }
 }

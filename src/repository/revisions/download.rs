@@ -96,8 +96,8 @@ fn request(tools: &Tools, mut command: Command, scratch: &Path, arguments: &[&st
     let is_attended = std::io::stdin().is_terminal();
     command.envs(WITHOUT_PROMPTS.into_iter().filter(|(variable, _)| is_attended || *variable != "GIT_ASKPASS"));
 
-    // git's HTTP helper outlives a killed git, so it must give up by itself.
-    command.env("GIT_HTTP_LOW_SPEED_LIMIT", "1").env("GIT_HTTP_LOW_SPEED_TIME", tools.timeout.as_secs().to_string());
+    // Its HTTP helper or ssh outlives a git that is killed at the timeout.
+    crate::program::tie_to_this_process(&mut command);
 
     tools.run_git(command, scratch, arguments).ok()
 }

@@ -102,6 +102,7 @@ fn subresource(kind: &Kind, sub: &str) -> Value {
     let mut entry = match sub {
         "eviction" => json!({"group": "policy", "version": "v1", "kind": "Eviction", "verbs": ["create"]}),
         "binding" => json!({"kind": "Binding", "verbs": ["create"]}),
+        "log" => json!({"kind": kind.kind, "verbs": ["get"]}),
         "scale" => {
             json!({"group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": ["get", "patch", "update"]})
         }

@@ -50,7 +50,7 @@ macro_rules! kinds {
 kinds! {
     NAMESPACES = "" / "v1" "namespaces" "namespaces" "Namespace" false ["ns"], ["status", "finalize"], false;
     NODES = "" / "v1" "nodes" "nodes" "Node" false ["no"], ["status"], false;
-    PODS = "" / "v1" "pods" "pods" "Pod" true ["po"], ["status", "resize", "eviction", "binding"], true;
+    PODS = "" / "v1" "pods" "pods" "Pod" true ["po"], ["status", "resize", "eviction", "binding", "log"], true;
     CONFIG_MAPS = "" / "v1" "configmaps" "configmaps" "ConfigMap" true ["cm"], [], false;
     SECRETS = "" / "v1" "secrets" "secrets" "Secret" true [], [], false;
     SERVICES = "" / "v1" "services" "services" "Service" true ["svc"], ["status"], false;

@@ -178,6 +178,7 @@ impl Shared {
                 format.write_list(kind, &items, &metadata, now, &mut bytes);
                 json_response(200, bytes.into())
             }
+            Reply::Text(text) => response(200, "text/plain", Full::new(text.into()).boxed_unsync()),
             Reply::Watch(start) => {
                 let lines = super::handlers::watch::lines(self.clone(), kind, format, start)
                     .map(|b| Ok(hyper::body::Frame::data(b)));

@@ -28,3 +28,31 @@ async fn two_rapid_signals_stop_gracefully() {
     let holders = view.list("leases", "shop").into_iter().filter_map(|lease| lease["spec"]["holderIdentity"].as_str());
     assert!(holders.into_iter().all(str::is_empty), "the lease was not released");
 }
+
+/// The stand-in for ssh never answers. It holds a socket open, which ends when the stand-in does.
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_git_processes_end_with_a_killed_kapr() {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::time::timeout;
+
+    let team = super::repository::Team::start().await;
+    team.tree.git(&["switch", "--quiet", "--create", "resize"]);
+    team.tree.put("web.yaml", &team.tree.text("web.yaml").replace("cpu: 100m", "cpu: 150m"));
+    team.tree.git(&["commit", "--quiet", "--all", "--message=Raise"]);
+    team.tree.git(&["push", "--quiet", "--set-upstream", "origin", "resize"]);
+    team.kapr("rollout -n shop --from git --yes", 0);
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ssh = format!("bash -c 'read -t 60 </dev/tcp/127.0.0.1/{}'", listener.local_addr().unwrap().port());
+    team.tree.git(&["config", "core.sshCommand", &ssh]);
+    team.tree.git(&["remote", "set-url", "origin", "ssh://localhost/repository"]);
+
+    let mut command = team.home.command(&["adopt", "-n=shop", "--from=git", "--yes", "--", "true"]);
+    let mut kapr = command.current_dir(&team.tree.root).spawn().unwrap();
+    let (mut connection, _) = timeout(Duration::from_secs(30), listener.accept()).await.unwrap().unwrap();
+    kapr.kill().unwrap();
+    kapr.wait().unwrap();
+
+    assert!(timeout(Duration::from_secs(10), connection.read(&mut [0])).await.is_ok(), "ssh is still running");
+}

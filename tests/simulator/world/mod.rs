@@ -19,6 +19,12 @@ mod repository;
 mod screens;
 mod shop;
 
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use kapr::sandbox::{Behavior, Lifecycle, NodeConfig, PROMETHEUS_SERVICE, SandboxConfig, Version};
 use serde_json::{Value, json};
 
@@ -168,6 +174,19 @@ pub fn deployment(name: &str, replicas: usize, resources: &Value) -> Value {
 /// The block `resources` for values such as `requests.cpu=100m,limits.memory=1Gi`.
 pub fn resources(values: &str) -> Value {
     if values.is_empty() { json!({}) } else { parse_change(&format!("app={values}")).1 }
+}
+
+/// The Secret in which Helm stores the first version of a release.
+pub fn helm_secret(release: &Value) -> Value {
+    let mut compressed = GzEncoder::new(Vec::new(), Compression::fast());
+    compressed.write_all(release.to_string().as_bytes()).unwrap();
+    let stored = STANDARD.encode(compressed.finish().unwrap());
+
+    let name = text(&release["name"]);
+    let labels = json!({"owner": "helm", "name": name, "status": "deployed", "version": "1"});
+    let name = format!("sh.helm.release.v1.{name}.v1");
+    let metadata = json!({"name": name, "namespace": release["namespace"], "labels": labels});
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"release": STANDARD.encode(stored)}})
 }
 
 /// For a property test, which cannot be asynchronous.

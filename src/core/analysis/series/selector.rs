@@ -79,7 +79,7 @@ pub(crate) fn extra_matchers(source: &PrometheusSource) -> String {
 
 /// A label name in a query. Only Prometheus 3 accepts quoted names, so a name is quoted only if it has to be.
 pub(crate) fn label(name: &str) -> String {
-    if name.contains(['.', '@']) { quoted(name) } else { name.to_owned() }
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') { name.to_owned() } else { quoted(name) }
 }
 
 /// A `PromQL` string literal.

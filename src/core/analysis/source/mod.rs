@@ -155,14 +155,15 @@ impl LabelNames {
 
     /// The error for the first invalid label name, if any.
     pub(crate) fn validation_error(&self) -> Option<String> {
-        let is_label = |name: &str| {
-            let mut bytes = name.bytes();
-            let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || b"_@".contains(&byte));
-            has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
-        };
-        let invalid = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
-        Some(format!("{} is not a valid label name", quote(invalid)))
+        [&self.namespace, &self.pod, &self.container].into_iter().find_map(|name| label_name_error(name))
     }
+}
+
+pub(crate) fn label_name_error(name: &str) -> Option<String> {
+    let mut bytes = name.bytes();
+    let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || b"_@".contains(&byte));
+    let is_valid = has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte));
+    (!is_valid).then(|| format!("{} is not a valid label name", quote(name)))
 }
 
 impl FromStr for LabelNames {
@@ -222,6 +223,15 @@ impl FromStr for ServiceRef {
             return Err(ServiceRefError);
         }
         Ok(Self { https, namespace: namespace.to_owned(), name: name.to_owned(), port: port.map(str::to_owned) })
+    }
+}
+
+impl ServiceRef {
+    /// `[https:]NAME[:PORT]`, by which the API server's proxy and RBAC know it.
+    pub(crate) fn proxy_name(&self) -> String {
+        let scheme = if self.https { "https:" } else { "" };
+        let port = self.port.as_ref().map_or_default(|port| format!(":{port}"));
+        format!("{scheme}{}{port}", self.name)
     }
 }
 

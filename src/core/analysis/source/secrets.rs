@@ -143,6 +143,15 @@ impl PrometheusSource {
         secrets
     }
 
+    /// Whether a request has anything that may be a token or password.
+    pub(crate) fn sends_credentials(&self) -> bool {
+        let logins = [&self.bearer_token_file, &self.token_command, &self.basic_user];
+        logins.into_iter().any(Option::is_some)
+            || self.sigv4.is_some()
+            || self.header_files.keys().any(|name| !is_non_secret(name))
+            || !self.secrets().is_empty()
+    }
+
     /// The warning for inline secrets, naming the flags that read them from files.
     pub(crate) fn inline_secret_warning(&self) -> Option<String> {
         let query_hint = "--prometheus-header-file NAME=FILE if the server accepts it as a header";

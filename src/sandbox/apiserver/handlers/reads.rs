@@ -18,6 +18,7 @@ pub(crate) enum Reply {
     Object { code: u16, object: Arc<Value> },
     List { items: Vec<Arc<Value>>, metadata: Value },
     Watch(WatchStart),
+    Text(String),
 }
 
 /// The parameters of a watch.
@@ -64,6 +65,10 @@ pub(crate) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Statu
     let target = &req.target;
     let object = state.get(target.kind, &target.key());
     let object = object.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
+    if target.subresource.as_deref() == Some("log") {
+        let log = &object["metadata"]["annotations"]["sandbox.kapr.dev/log"];
+        return Ok(Reply::Text(log.as_str().unwrap_or_default().to_owned()));
+    }
     if target.subresource.as_deref() == Some("scale") {
         return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
     }

@@ -7,6 +7,7 @@ mod autoscalers;
 mod connection_flags;
 mod eviction;
 mod fleet;
+mod grants;
 mod next_pod;
 mod plans;
 mod pod_arguments;

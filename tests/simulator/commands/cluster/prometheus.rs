@@ -45,3 +45,23 @@ async fn a_dry_run_reports_an_invalid_address(#[case] flags: &str, #[case] messa
     shop.kapr(&format!("plan --exit-code --parallel=2 {arguments}")).await.exits_with(7);
     shop.assert_untouched();
 }
+
+/// The name cannot be resolved, and is refused before any connection.
+#[tokio::test(start_paused = true)]
+async fn credentials_without_tls_stop_only_what_needs_prometheus() {
+    let shop = web(3).start().await;
+    let url = "--prometheus-url=http://ann:made-up@prometheus.invalid";
+
+    shop.kapr(&format!("recommend {url}")).await.fails_with(7, &["plain HTTP"]);
+    assert_contains(
+        &roll_out(&shop, &format!("--limits memory=100Mi {url}")).await.exits_with(7).stderr,
+        &["plain HTTP"],
+    );
+    shop.assert_untouched();
+
+    shop.kapr(&format!("status --verify {url}")).await.succeeds();
+    roll_out(&shop, &format!("--limits memory=200Mi {url}")).await.succeeds();
+    shop.assert_all_at("web", "limits.memory=200Mi");
+    shop.kapr(&format!("rollback deploy/web --yes {url}")).await.succeeds();
+    shop.assert_all_at("web", "limits.memory=128Mi");
+}

@@ -1,4 +1,4 @@
-//! `commit` in a repository whose hooks refuse a commit, inspect it, or end git.
+//! `commit` in a repository whose hooks refuse a commit, inspect it, or end git, or whose index hides changes.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -52,4 +52,46 @@ async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case
     shop.kapr(COMMIT).await.succeeds();
     assert_eq!(commits(&shop), 2);
     assert_eq!(uncommitted(&shop), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_that_is_saved_while_a_hook_fails_is_not_lost() {
+    let shop = validated(web()).await;
+    let old = shop.read("web.yaml");
+    let copies = || shop.git("-c alias.copies='!cat .git/KAPR_UNDONE.*/web.yaml || true' copies");
+
+    install_hook(&shop, "pre-commit", "exit 1");
+    shop.kapr(COMMIT).await.exits_with(7);
+    assert_eq!(copies(), "");
+
+    install_hook(&shop, "pre-commit", "echo '# mine' >> web.yaml\nexit 1");
+    shop.kapr(COMMIT).await.fails_with(7, &[".git/KAPR_UNDONE."]);
+    assert_eq!(shop.read("web.yaml"), old);
+    assert!(copies().contains("# mine\n"));
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
+async fn a_mark_of_the_index_hides_no_edit(#[values("assume-unchanged", "skip-worktree")] mark: &str) {
+    let shop = validated(web()).await;
+    let old = shop.read("web.yaml");
+    shop.git(&format!("update-index --{mark} web.yaml"));
+    let marks = shop.git("ls-files -v");
+
+    shop.write("web.yaml", &format!("{old}# private\n"));
+    shop.kapr(COMMIT).await.fails_with(7, &["web.yaml has uncommitted changes"]);
+    assert_eq!(shop.read("web.yaml"), format!("{old}# private\n"));
+    assert_eq!(commits(&shop), 1);
+
+    // git's filters make other line endings no change.
+    shop.git("config core.autocrlf true");
+    shop.write("web.yaml", &old.replace('\n', "\r\n"));
+    install_hook(&shop, "pre-commit", "exit 1");
+    shop.kapr(COMMIT).await.fails_with(7, &["git commit failed"]);
+    assert_eq!(shop.git("ls-files -v"), marks);
+
+    install_hook(&shop, "pre-commit", "true");
+    shop.kapr(COMMIT).await.succeeds();
+    assert_eq!(shop.git("show HEAD:web.yaml"), old.replace("100m", "150m"));
+    assert_eq!(shop.git("ls-files -v"), marks);
 }

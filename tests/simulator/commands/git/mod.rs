@@ -12,6 +12,8 @@ mod pull_request;
 mod review;
 mod rollback;
 mod scale;
+#[cfg(unix)]
+mod secrets;
 mod sources;
 
 use std::sync::Arc;

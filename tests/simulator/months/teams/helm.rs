@@ -1,12 +1,9 @@
 //! One chart, of which each team has a release in its own namespace.
 
-use std::io::Write as _;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
 use super::cases::{ADOPT, ROLLOUT, WITH_NAMESAKE};
@@ -15,6 +12,7 @@ use super::runner::Teams;
 use super::second::Action::Hotfix;
 use super::site::{INITIAL_CPU, NAMESAKE, WEB, Workload};
 use crate::months::undo::snapshot::Key;
+use crate::world::helm_secret;
 use crate::world::process::Program;
 
 /// What `helm install` stores.
@@ -27,13 +25,7 @@ fn release_secret(workload: Workload, template: &str) -> Value {
     let manifest = format!("---\n# Source: web/templates/web.yaml\n{}\n", workload.manifest());
     let release = json!({"name": "web", "namespace": workload.namespace, "chart": chart, "manifest": manifest});
 
-    let mut compressed = GzEncoder::new(Vec::new(), Compression::fast());
-    compressed.write_all(release.to_string().as_bytes()).unwrap();
-    let stored = STANDARD.encode(compressed.finish().unwrap());
-
-    let labels = json!({"owner": "helm", "name": "web", "status": "deployed", "version": "1"});
-    let metadata = json!({"name": "sh.helm.release.v1.web.v1", "namespace": workload.namespace, "labels": labels});
-    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"release": STANDARD.encode(stored)}})
+    helm_secret(&release)
 }
 
 /// Replaces the manifest of `web` with a chart, of which both namesakes are releases.

@@ -7,7 +7,9 @@
 //! - A `rollback` after the manifest was printed ends the Job's work on that workload, even if another user started the
 //!   run. Print a new manifest to try again.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod rbac;
+
+use std::collections::BTreeMap;
 
 use clap::Args;
 use jiff::Timestamp;
@@ -20,22 +22,20 @@ use crate::cli::session::Session;
 use crate::cli::ui::progress;
 use crate::cli::ui::streams::{inform, note, print, warn};
 use crate::clock::Clock as _;
-use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
+use crate::cluster::rbac::Grantee;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::base::digest::hex_digest;
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::is_valid_name;
-use crate::core::model::suggestion::Suggestion;
+use crate::core::model::suggestion::{Suggestion, hint};
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::default_checks::Needs;
 use crate::core::record::journal::Nature;
-use crate::core::record::persist::Persist;
 use crate::core::record::run::pause::Pause;
-use crate::core::record::startup::StartupMode;
 use crate::core::rollout::fleet::{MaxFailed, Parallel, common_cause};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::manifest::export::Export;
-use crate::manifest::job::FleetJob;
+use crate::manifest::job::{FleetJob, JOB_LABEL};
 use crate::metrics;
 use crate::render::term::text::plural;
 use crate::workflows::fleet;
@@ -118,7 +118,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         );
     }
     let (pending, warnings) = fleet::preview::pending_specs(targets, &clusters).await;
-    let (mut specs, needs): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
+    let (mut specs, mut needs): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
     session.warn(&warnings);
     if specs.is_empty() {
         let reason =
@@ -127,6 +127,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     }
     let discovery = discover_prometheus(session, &mut specs, &needs);
     inform(&progress::during(session.mode(), "discovering Prometheus", None, discovery).await?);
+    rbac::drop_impossible_trials(session, &specs, &mut needs).await;
     let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual);
@@ -168,7 +169,14 @@ fn print_manifest(job: &FleetJob<'_>, specs: &[RunSpec], needs: &[Needs]) -> Com
          file. Its image: {image}\n"
     );
     let account = format!("system:serviceaccount:{}:{name}", job.namespace);
-    print(&format!("{header}{}---\n{}", rbac_yaml(specs, needs, &account), job.yaml()))?;
+    let id = job.id();
+    let grantee = Grantee { user: &account, label: Some((JOB_LABEL, &id)) };
+    print(&format!("{header}{}---\n{}", rbac::manifests(specs, needs, grantee), job.yaml()))?;
+
+    let kinds = "jobs,configmaps,serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings";
+    let delete = Suggestion::kubectl("delete").operand(kinds).in_all_namespaces();
+    let delete = delete.with_flags(&format!(" -l {JOB_LABEL}={id}"));
+    note(hint!["the Job's roles stay after it ends; to remove everything: ", delete]);
     if !image.contains('/') {
         note(format!("the nodes need the image {image}; --image names one in your registry"));
     }
@@ -267,43 +275,4 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
         });
     }
     Ok(document)
-}
-
-/// The minimal RBAC objects for these runs.
-fn rbac_yaml(specs: &[RunSpec], needs: &[Needs], account: &str) -> String {
-    let runs = specs.iter().zip(needs);
-    let features_of = |(spec, needs): (&RunSpec, &Needs)| {
-        let policy = &spec.policy;
-        let mut features = vec![RbacFeature::Rollout];
-        let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
-        features.extend(evicts.then_some(RbacFeature::Evict));
-        features.extend((needs.trial_pod || policy.verify_startup.is_some()).then_some(RbacFeature::VerifyStartup));
-        features.extend(match policy.persist {
-            Persist::None => None,
-            Persist::Adopt => Some(RbacFeature::Adopt),
-            Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some(RbacFeature::Persist),
-        });
-        features
-    };
-    let permissions_of = |features: BTreeSet<RbacFeature>, namespaced: bool| {
-        let permissions =
-            features.into_iter().flat_map(permissions_for).filter(|permission| permission.namespaced == namespaced);
-        permissions.collect::<Vec<Permission>>()
-    };
-    let mut documents = Vec::new();
-    let namespaces = specs.iter().map(|spec| spec.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
-    for namespace in namespaces {
-        let in_namespace = runs.clone().filter(|(spec, _)| spec.recommendation.workload.namespace == namespace);
-        let features = in_namespace.flat_map(features_of).collect();
-        let namespaced = permissions_of(features, true);
-        documents.push(grant_yaml(&namespaced, namespace, account));
-    }
-    let prometheus_namespaces =
-        specs.iter().filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
-    for namespace in prometheus_namespaces.collect::<BTreeSet<_>>() {
-        documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
-    }
-    let cluster_scoped = permissions_of(runs.flat_map(features_of).collect(), false);
-    documents.push(grant_yaml(&cluster_scoped, "", account));
-    documents.join("---\n")
 }
