@@ -49,19 +49,16 @@ async fn a_dry_run_reports_an_invalid_address(#[case] flags: &str, #[case] messa
 /// The name cannot be resolved, and is refused before any connection.
 #[tokio::test(start_paused = true)]
 async fn credentials_without_tls_stop_only_what_needs_prometheus() {
-    let shop = web(3).start().await;
-    let url = "--prometheus-url=http://ann:made-up@prometheus.invalid";
+    let mut shop = web(3).start().await;
+    shop.variables.insert("KAPR_PROMETHEUS_URL".to_owned(), "http://ann:made-up@prometheus.invalid".to_owned());
 
-    shop.kapr(&format!("recommend {url}")).await.fails_with(7, &["plain HTTP"]);
-    assert_contains(
-        &roll_out(&shop, &format!("--limits memory=100Mi {url}")).await.exits_with(7).stderr,
-        &["plain HTTP"],
-    );
+    shop.kapr("recommend").await.fails_with(7, &["plain HTTP"]);
+    assert_contains(&roll_out(&shop, "--limits memory=100Mi").await.exits_with(7).stderr, &["plain HTTP"]);
     shop.assert_untouched();
 
-    shop.kapr(&format!("status --verify {url}")).await.succeeds();
-    roll_out(&shop, &format!("--limits memory=200Mi {url}")).await.succeeds();
+    shop.kapr("status --verify").await.succeeds();
+    roll_out(&shop, "--limits memory=200Mi").await.succeeds();
     shop.assert_all_at("web", "limits.memory=200Mi");
-    shop.kapr(&format!("rollback deploy/web --yes {url}")).await.succeeds();
+    shop.kapr("rollback deploy/web --yes").await.succeeds();
     shop.assert_all_at("web", "limits.memory=128Mi");
 }

@@ -79,14 +79,14 @@ const READS: [&str; 24] = [
 /// With their exit codes.
 const CHANGES: [(&str, u8); 11] = [
     ("rollout deploy/web --limits memory=100Mi --yes", 3),
-    ("allow deploy/web --all", 0),
+    ("allow deploy/web f973078ad8", 0),
     ("rollout deploy/web --requests cpu=150m --steps=1,100% --pause=manual --verify --yes", 9),
     ("abort deploy/web --yes", 0),
     ("rollback deploy/web --yes", 0),
     ("rollout deploy/web --requests cpu=150m --steps=1,100% --pause=manual --yes", 9),
     ("resume deploy/web --yes", 0),
     ("commit deploy/web --yes", 0),
-    ("adopt deploy/web --yes --hold-timeout=20s -- helm upgrade web chart", 0),
+    ("adopt deploy/web --yes --hold-timeout=20s -- helm upgrade web chart -f production.yaml", 0),
     ("commit -f shop.yaml --yes -o json", 0),
     ("commit -n shop --revert HEAD --yes", 0),
 ];
@@ -102,15 +102,14 @@ async fn installed_release() -> Shop {
     let world = World::new().lifecycle(Lifecycle::Controllers).prometheus().repository();
     let world = world.behavior(|pods| pods.startup_memory = Some(128 << 20));
     let world = world.file("chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n");
-    let shop = world.file("chart/values.yaml", VALUES).file("chart/templates/web.yaml", TEMPLATE).start().await;
+    let shop = world.file("production.yaml", VALUES).file("chart/templates/web.yaml", TEMPLATE).start().await;
 
     let chart = json!({
         "metadata": {"apiVersion": "v2", "name": "web", "version": "1.0.0"},
-        "values": serde_saphyr::from_str::<serde_json::Value>(VALUES).unwrap(),
         "templates": [{"name": "templates/web.yaml", "data": STANDARD.encode(TEMPLATE)}],
     });
     let manifest = format!("---\n# Source: web/templates/web.yaml{}", rendered("100m"));
-    let config = json!({"token": "hunter2-set"});
+    let config = serde_saphyr::from_str::<serde_json::Value>(VALUES).unwrap();
     let release = json!({"name": "web", "namespace": "shop", "chart": chart, "config": config, "manifest": manifest});
     shop.sandbox.apply(helm_secret(&release)).await.unwrap();
     shop.sandbox.apply_yaml(&rendered("100m")).await.unwrap();
@@ -123,16 +122,16 @@ async fn installed_release() -> Shop {
     shop
 }
 
-/// The commands that have run, and the places that have had the secret.
+/// The commands that have run, and those that have failed or leaked.
 #[derive(Default)]
 struct Search {
     commands: BTreeSet<String>,
-    leaks: BTreeSet<String>,
+    faults: BTreeSet<String>,
 }
 
 impl Search {
     fn look(&mut self, place: &str, text: &str) {
-        self.leaks.extend(text.lines().filter(|line| line.contains(SECRET)).map(|line| format!("{place}: {line}")));
+        self.faults.extend(text.lines().filter(|line| line.contains(SECRET)).map(|line| format!("{place}: {line}")));
     }
 
     async fn run(&mut self, shop: &Shop, line: &str, variables: &[(&str, &str)], code: Option<u8>) {
@@ -145,8 +144,11 @@ impl Search {
         }));
 
         let ended = launch.spawn(line).end().await;
-        let code = code.unwrap_or(ended.code);
-        let output = ended.exits_with(code);
+        let output = ended.output;
+        if code.is_some_and(|code| code != ended.code) || output.stderr.contains("Usage:") {
+            self.faults.insert(format!("{line}: exit code {}: {}{}", ended.code, output.stderr, output.stdout));
+        }
+
         self.commands.extend(line.split(' ').next().map(str::to_owned));
         self.look(line, &(output.stdout + &output.stderr));
     }
@@ -194,7 +196,7 @@ async fn no_command_shows_or_stores_a_secret() {
         search.look(plural, &json!(shop.list(plural)).to_string());
     }
     search.look("commit messages", &shop.git("log --all --format=%B"));
-    assert_eq!(search.leaks, BTreeSet::new());
+    assert!(search.faults.is_empty(), "{}", Vec::from_iter(search.faults).join("\n"));
 
     let all = kapr::commands::command();
     let mut names = all.get_subcommands().filter(|command| !command.is_hide_set()).map(clap::Command::get_name);
