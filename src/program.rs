@@ -1,7 +1,7 @@
 //! Starts other programs as kubectl and the user's shell would, on each platform.
 
 use std::ffi::OsStr;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 /// On Windows, the program may have any extension in `PATHEXT`; the standard library only tries `.exe`.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
@@ -40,27 +40,42 @@ pub(crate) fn shield_from_interrupt(command: &mut Command) {
     std::os::unix::process::CommandExt::process_group(command, 0);
 }
 
-/// Like [`shield_from_interrupt`], and ends the program and its children when kapr ends, even by SIGKILL. On Windows, it
-/// only shields the program.
-pub(crate) fn tie_to_this_process(command: &mut Command) {
-    shield_from_interrupt(command);
-    #[cfg(unix)]
-    if let Some(group) = GROUP_LEADER.as_ref().and_then(|leader| i32::try_from(leader.id()).ok()) {
-        std::os::unix::process::CommandExt::process_group(command, group);
+/// Whether a program in the foreground could prompt the user, as ssh does even if its input is a pipe.
+pub(crate) fn has_terminal() -> bool {
+    cfg!(windows) || std::fs::File::open("/dev/tty").is_ok()
+}
+
+/// Ends a program when this is dropped, or when kapr ends, even by SIGKILL. If the program is shielded, its children end
+/// too. It does nothing on Windows.
+///
+/// A shell waits for its input to be closed, which the kernel does when this process is gone.
+pub(crate) struct Tie(Option<Child>);
+
+impl Tie {
+    pub(crate) fn to(pid: Option<u32>) -> Self {
+        Self(pid.filter(|_| cfg!(unix)).and_then(|pid| {
+            let mut shell = command("/bin/sh");
+            shell.args(["-c", r#"read -r line || kill -s TERM -- "-$0" || kill -s TERM "$0""#, &pid.to_string()]);
+            shell.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+            shield_from_interrupt(&mut shell);
+            shell.spawn().ok()
+        }))
+    }
+
+    /// For a program that has ended. What it has left running on purpose stays, such as git's credential cache.
+    pub(crate) fn release(mut self) {
+        if let Some(shell) = &mut self.0 {
+            let _ = shell.kill();
+        }
     }
 }
 
-/// A shell that ends its process group once its input is closed, which the kernel does when this process is gone.
-#[cfg(unix)]
-static GROUP_LEADER: std::sync::LazyLock<Option<std::process::Child>> = std::sync::LazyLock::new(|| {
-    use std::process::Stdio;
-
-    let mut leader = command("/bin/sh");
-    leader.args(["-c", "read -r line; kill -s TERM 0"]).current_dir("/");
-    leader.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    shield_from_interrupt(&mut leader);
-    leader.spawn().ok()
-});
+impl Drop for Tie {
+    fn drop(&mut self) {
+        // This also closes its input.
+        let _ = self.0.as_mut().map(Child::wait);
+    }
+}
 
 /// Waits for another program. A paused clock would jump to the next timeout meanwhile, but it stands still while a blocking
 /// task runs.

@@ -108,10 +108,10 @@ pub(crate) async fn namespace_exists(client: &kube::Client, name: &str) -> Resul
     }
 }
 
-/// Whether the namespace is known to have no pod.
-pub(crate) async fn has_no_pods(client: &kube::Client, namespace: &str) -> bool {
+/// `None` if they cannot be listed.
+pub(crate) async fn has_pods(client: &kube::Client, namespace: &str) -> Option<bool> {
     let pods = Api::<Pod>::namespaced(client.clone(), namespace).list_metadata(&ListParams::default().limit(1)).await;
-    pods.is_ok_and(|pods| pods.items.is_empty())
+    pods.ok().map(|pods| !pods.items.is_empty())
 }
 
 #[cfg(test)]

@@ -15,13 +15,14 @@ use futures::future::join_all;
 use jiff::Timestamp;
 
 use super::detect::current_set;
-use super::{Metrics as _, PrometheusClients};
+use super::{Metrics as _, MetricsErrorKind, PrometheusClients};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceInfo;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::series::metric_names::{CPU, MEMORY};
 use crate::core::analysis::series::selector::SeriesSelector;
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
+use crate::core::model::suggestion::Suggestion;
 
 /// Bounds the queries in a cluster with a Prometheus per namespace.
 const MAX_CANDIDATES: usize = 32;
@@ -107,6 +108,8 @@ pub(crate) struct DiscoveryFailure {
     pub candidates: Vec<String>,
     /// A server has answered, and has no series for the pods.
     pub lacks_series: bool,
+    /// Prints the Role for the first Service that the user may not query.
+    pub check: Option<Box<Suggestion>>,
 }
 
 impl PrometheusCandidate {
@@ -145,16 +148,16 @@ impl PrometheusCandidate {
         connection: &Connection,
         selector: &SeriesSelector<'_>,
         now: Timestamp,
-    ) -> Result<QueryResult, String> {
+    ) -> Result<QueryResult, MetricsErrorKind> {
         let client = clients.connect(&self.source(selector.source), connection, selector.namespace());
-        let client = client.map_err(|error| error.kind.to_string())?.with_time_limit(PROBE_TIMEOUT);
-        let set = current_set(&client, selector, now).await.map_err(|error| error.kind.to_string())?;
+        let client = client.map_err(|error| error.kind)?.with_time_limit(PROBE_TIMEOUT);
+        let set = current_set(&client, selector, now).await.map_err(|error| error.kind)?;
         let Some(metric_set) = set else { return Ok(QueryResult::default()) };
 
         self.has_other_set = !metric_set.is_default();
         let source = &PrometheusSource { metric_set, ..selector.source.clone() };
         let queries = [MEMORY, CPU].map(|signal| SeriesSelector { source, ..*selector }.select(signal));
-        client.query_all(&queries, now).await.map_err(|error| error.kind.to_string())
+        client.query_all(&queries, now).await.map_err(|error| error.kind)
     }
 
     /// Queries through the proxy. If that fails, as where a firewall separates the API server from the pods, switches
@@ -165,7 +168,7 @@ impl PrometheusCandidate {
         connection: &Connection,
         selector: &SeriesSelector<'_>,
         now: Timestamp,
-    ) -> Result<QueryResult, String> {
+    ) -> Result<QueryResult, MetricsErrorKind> {
         let response = self.query(clients, connection, selector, now).await;
         if response.is_ok() {
             return response;
@@ -216,7 +219,7 @@ pub(crate) async fn discover(
     let mut candidates = candidates(services);
     let refuse = |reason: String| {
         let candidates = candidates.iter().map(PrometheusCandidate::flags).collect();
-        Err(DiscoveryFailure { reason, candidates, lacks_series: false })
+        Err(DiscoveryFailure { reason, candidates, lacks_series: false, check: None })
     };
     if candidates.is_empty() {
         return refuse("no Prometheus Service was found".to_owned());
@@ -236,7 +239,7 @@ pub(crate) async fn discover(
 /// Returns the first server that has series. One with cAdvisor's metrics comes before any other.
 fn choose<'a>(
     candidates: &'a [PrometheusCandidate],
-    responses: &[Result<QueryResult, String>],
+    responses: &[Result<QueryResult, MetricsErrorKind>],
     has_labels: bool,
 ) -> Result<&'a PrometheusCandidate, DiscoveryFailure> {
     let probed = candidates.iter().zip(responses);
@@ -251,10 +254,14 @@ fn choose<'a>(
         Ok(_) => format!("{} (no series for these pods{labels})", candidate.flags()),
         Err(error) => format!("{} ({error})", candidate.flags()),
     });
+    let lacks_series = responses.iter().any(Result::is_ok);
+    let reason = if lacks_series { "has series for these pods" } else { "could be queried" };
+    let check = responses.iter().find_map(|response| response.as_ref().err()?.grant_command()).map(Box::new);
     Err(DiscoveryFailure {
-        reason: "no discovered Service has series for these pods".to_owned(),
+        reason: format!("no discovered Service {reason}"),
         candidates: rejected.collect(),
-        lacks_series: responses.iter().any(Result::is_ok),
+        lacks_series,
+        check,
     })
 }
 
@@ -305,9 +312,9 @@ mod tests {
     #[rstest]
     #[case::both(Ok(with_series()), "prometheus")]
     #[case::no_series(Ok(QueryResult::default()), "thanos")]
-    #[case::unreachable(Err("timed out".to_owned()), "thanos")]
+    #[case::unreachable(Err(MetricsErrorKind::Settings("invalid".to_owned())), "thanos")]
     fn the_first_server_with_the_series_is_chosen(
-        #[case] of_prometheus: Result<QueryResult, String>,
+        #[case] of_prometheus: Result<QueryResult, MetricsErrorKind>,
         #[case] expected: &str,
     ) {
         let candidates =

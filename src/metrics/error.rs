@@ -79,6 +79,11 @@ pub enum MetricsErrorKind {
 }
 
 impl MetricsErrorKind {
+    /// The command that prints the missing Role, if that is the cause.
+    pub(crate) fn grant_command(&self) -> Option<Suggestion> {
+        if let Self::ServiceForbidden { check, .. } = self { Some((**check).clone()) } else { None }
+    }
+
     /// Redacts `secrets` from the message, because a server may echo the request.
     #[must_use]
     pub fn redacted(mut self, secrets: &[String]) -> Self {
@@ -131,14 +136,9 @@ impl MetricsError {
         Self { server: server.to_owned(), kind }
     }
 
-    /// The command that prints the missing Role, if that is the cause.
-    pub(crate) fn grant_command(&self) -> Option<Suggestion> {
-        if let MetricsErrorKind::ServiceForbidden { check, .. } = &self.kind { Some((**check).clone()) } else { None }
-    }
-
     /// `other` is the variant for every cause but a missing Role.
     pub(crate) fn into_refusal(self, other: fn(String) -> PreflightError) -> PreflightError {
-        match self.grant_command() {
+        match self.kind.grant_command() {
             Some(check) => PreflightError::MetricsForbidden { message: self.to_string(), check: Box::new(check) },
             None => other(self.to_string()),
         }

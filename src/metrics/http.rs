@@ -238,13 +238,17 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
 fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     let tls_error =
         |error: reqwest::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {}", root_cause(&error)));
-    let is_plain_http =
-        source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
+    let url = source.url.as_deref().and_then(|url| Url::parse(url).ok());
+    let is_plain_http = url.as_ref().is_some_and(|url| url.scheme() == "http");
     // A redirect usually leads to a login page. Report it rather than follow it with the token.
     let mut builder = crate::http_client::builder(is_plain_http)
         .redirect(redirect::Policy::none())
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_max_idle_per_host(MAX_IN_FLIGHT);
+    // As in kubectl. A proxy would take the credentials off this machine.
+    if url.as_ref().is_some_and(crate::http_client::is_loopback) {
+        builder = builder.no_proxy();
+    }
     if let Some(config) = tls::config(source)? {
         return builder.tls_backend_preconfigured(config).build().map_err(tls_error);
     }
@@ -314,6 +318,10 @@ mod tests {
     #[case::command("p.example", |source: &mut PrometheusSource| source.token_command = Some("true".into()), false)]
     #[case::user("p.example", |source: &mut PrometheusSource| source.basic_user = Some("ann".into()), false)]
     #[case::short_password("a:b@p.example", |_: &mut PrometheusSource| (), false)]
+    #[case::setting("p.example/?timeout=30s&storeMatch[]={a=\"long-enough\"}", |_: &mut PrometheusSource| (), true)]
+    #[case::account("p.example", |source: &mut PrometheusSource| source.headers = pair("AccountID"), true)]
+    #[case::opaque_value("p.example/?k=0123456789abcdef", |_: &mut PrometheusSource| (), false)]
+    #[case::short_token("p.example/?token=a", |_: &mut PrometheusSource| (), false)]
     #[case::query("p.example/?token=made-up", |_: &mut PrometheusSource| (), false)]
     fn every_kind_of_credential_counts(
         #[case] address: &str,

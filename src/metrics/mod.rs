@@ -63,6 +63,12 @@ pub(crate) fn works_only_here(source: &PrometheusSource) -> bool {
         || url.as_ref().is_some_and(crate::http_client::is_loopback)
 }
 
+/// The error for credentials that would travel over plain HTTP.
+pub(crate) fn lack_of_tls(source: &PrometheusSource) -> Option<MetricsError> {
+    let url = http::parse_url(source.url.as_deref()?).ok()?;
+    http::require_tls(&url, source).err().map(|kind| MetricsError::new(&source.to_string(), kind))
+}
+
 /// Rejects an invalid or unsupported address. Reads no files and sends no request, so a dry run can use it.
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
     let has_trust = source.ca_file.is_some() || source.insecure_skip_tls_verify;

@@ -10,6 +10,7 @@ use super::prometheus::{Method, QueryRequest, Transport};
 use super::response::QueryResponse;
 use super::tls;
 use crate::cluster::client::connection::Connection;
+use crate::cluster::rbac::ServiceAccess;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
 use crate::core::model::suggestion::Suggestion;
@@ -57,18 +58,18 @@ impl Transport for InClusterTransport {
 
     fn denial_by_api_server(&self, message: &str, namespace: &str) -> Option<MetricsErrorKind> {
         let service = &self.service;
-        let (message, via) = match self.source.via {
+        let message = match self.source.via {
             _ if !message.contains(" is forbidden: ") => return None,
             // Its own message names the verb of the second try.
             ServiceTransport::Proxy => {
-                (format!("you may not create services/proxy in namespace {}", service.namespace), "")
+                format!("you may not create services/proxy {} in namespace {}", service.proxy_name(), service.namespace)
             }
-            ServiceTransport::PortForward => (message.to_owned(), " --prometheus-via port-forward"),
+            ServiceTransport::PortForward => message.to_owned(),
         };
 
         let check = Suggestion::kapr("check");
         let check = if namespace.is_empty() { check } else { check.in_namespace(namespace) };
-        let check = Box::new(check.with_flags(&format!(" --grant --prometheus-service {service}{via}")));
+        let check = Box::new(check.with_flags(&ServiceAccess::to(&self.source)?.grant_flags()));
         Some(MetricsErrorKind::ServiceForbidden { message, check })
     }
 

@@ -2,10 +2,13 @@
 
 mod branch;
 mod helm;
+mod permissions;
 mod values;
 
 use std::fmt;
 
+pub(crate) use self::permissions::grant_hint;
+use self::permissions::{missing_permissions, permission_hints};
 use crate::core::model::pod::ineligible::IneligibleReason;
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
@@ -17,7 +20,6 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::argo;
 use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};
 use crate::core::preflight::hazards::{Evidence, Hazard};
-use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::Denial;
 use crate::core::record::startup::trial_blocker::TrialBlocker;
@@ -155,6 +157,9 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         E::HistoryRisk { .. } => {
             vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary").into()]
         }
+        E::MetricsForbidden { check, .. } | E::PrometheusNotConfigured { check: Some(check), .. } => {
+            vec![grant_hint((**check).clone())]
+        }
         E::PrometheusNotConfigured { candidates, provider_hint, .. } => {
             prometheus_hints(candidates, provider_hint.as_deref())
         }
@@ -177,17 +182,12 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
         | E::MetricsUnavailable(_)
         | E::OperatorManaged { .. }
         | E::OperatorManagedType { .. } => Vec::new(),
-        E::MetricsForbidden { check, .. } => vec![grant_hint((**check).clone())],
         E::NotResizable(_) => vec!["write the values to git with `commit -f`".into()],
         E::Adoption(error) => adoption_hints(error),
         E::Values(error) => values::hints(error),
         E::EvictionFallback(error) => eviction_fallback_hints(error),
         E::StartupCheck(error) => startup_check_hints(error),
     }
-}
-
-pub(crate) fn grant_hint(check: Suggestion) -> Hint {
-    hint!["to print the Role that an administrator can grant: ", check]
 }
 
 fn not_admitted_hints(workload: &WorkloadRef, is_on_pods: bool) -> Vec<Hint> {
@@ -341,34 +341,6 @@ fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> Sug
 /// A manifest to print verbatim after the hints.
 pub(crate) fn manifest(error: &PreflightError) -> Option<String> {
     if let PreflightError::MissingPermissions(missing) = error { Some(missing.rbac_manifest.clone()) } else { None }
-}
-
-fn missing_permissions(missing: &MissingPermissions) -> String {
-    let (names, namespace) = (missing.permissions.join(", "), &missing.namespace);
-    match &missing.needed_for {
-        PermissionPurpose::Run if namespace.is_empty() => format!("no permission to {names} in all namespaces"),
-        PermissionPurpose::Run => format!("no permission to {names} in namespace {namespace:?}"),
-        PermissionPurpose::Adopt => {
-            format!("changing the pod template requires missing permissions in namespace {namespace:?}: {names}")
-        }
-        PermissionPurpose::Budgets { pod, message } => {
-            format!("pod {pod} would restart, and its PodDisruptionBudgets cannot be read: {message}")
-        }
-        PermissionPurpose::Persist { mode, .. } => {
-            format!("--persist={} requires missing permissions: {names}", mode.name())
-        }
-    }
-}
-
-fn permission_hints(missing: &MissingPermissions) -> Vec<Hint> {
-    let PermissionPurpose::Persist { workload, .. } = &missing.needed_for else {
-        return vec!["an administrator can grant it with:".into()];
-    };
-    let policy = command("persist policy", workload);
-    vec![
-        hint!["validate without --persist; then `", policy, "` prints the YAML that an administrator can apply"],
-        "or an administrator can grant the permissions with:".into(),
-    ]
 }
 
 fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<Hint> {

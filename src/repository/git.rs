@@ -155,15 +155,18 @@ impl Git {
         // Only `add` and `commit` receive Ctrl-C, because they may wait for a hook, a filter or a passphrase. The rest
         // must finish: a killed query would look like a git failure, and cleanup after a commit depends on them.
         if !["add", "commit"].contains(&subcommand) {
-            program::tie_to_this_process(command.as_std_mut());
+            program::shield_from_interrupt(command.as_std_mut());
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(GitError::Spawn)?;
+        let tie = program::Tie::to(child.id());
         if let Some(mut stdin) = child.stdin.take() {
             // A write error means that git has already exited, which its status reports.
             let _ = program::wait_for(stdin.write_all(stdin_text.as_bytes())).await;
         }
         let output = program::wait_for(child.wait_with_output()).await.map_err(GitError::Spawn)?;
+        tie.release();
+
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if output.status.success() {
             return Ok(text(&output.stdout));

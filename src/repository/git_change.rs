@@ -137,6 +137,10 @@ impl PendingChange<'_> {
         self.git.run_on("add", &["--intent-to-add"], &self.new_files()).await.map(drop)
     }
 
+    pub(crate) fn marked_files(&self) -> &[MarkedFile] {
+        &self.marked
+    }
+
     /// Puts the marks back. Best effort: the work is done.
     pub(crate) async fn finish(self) {
         let _ = self.git.set_marks(&self.marked, true).await;

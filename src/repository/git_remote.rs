@@ -52,10 +52,14 @@ impl Git {
         let mut command = Command::from(git_in(&self.root));
         command.args(["-c", "credential.interactive=false"]);
         command.arg(subcommand).args(options).args(["--", remote, name]);
-        command.envs(WITHOUT_PROMPTS).stdin(Stdio::null()).kill_on_drop(true);
-        program::tie_to_this_process(command.as_std_mut());
+        command.envs(WITHOUT_PROMPTS).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        program::shield_from_interrupt(command.as_std_mut());
 
-        let output = program::wait_for(command.output()).await.ok()?;
+        let child = command.kill_on_drop(true).spawn().ok()?;
+        let tie = program::Tie::to(child.id());
+        let output = program::wait_for(child.wait_with_output()).await.ok()?;
+        tie.release();
+
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

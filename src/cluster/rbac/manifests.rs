@@ -116,7 +116,7 @@ pub(super) fn rules(permissions: &[Permission]) -> String {
     };
     let for_objects =
         permissions.iter().filter_map(|permission| Some(rule_for_one_object(permission, permission.name?)));
-    resources_by_verbs.into_iter().map(rule).chain(for_objects).collect()
+    resources_by_verbs.into_iter().map(rule).chain(for_objects.collect::<BTreeSet<_>>()).collect()
 }
 
 pub(super) fn rule_for_one_object(permission: &Permission, name: &str) -> String {

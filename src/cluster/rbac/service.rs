@@ -18,6 +18,12 @@ impl ServiceAccess {
         Some(Self { service, via: source.via })
     }
 
+    /// The flags with which `check` prints the Role.
+    pub(crate) fn grant_flags(&self) -> String {
+        let via = if self.via == ServiceTransport::PortForward { " --prometheus-via port-forward" } else { "" };
+        format!(" --grant --prometheus-service {}{via}", self.service)
+    }
+
     /// Each with the object that it is for. The names of pods change, so a port-forward needs all of them.
     fn permissions(&self) -> impl Iterator<Item = (Permission, Option<String>)> {
         let needed = permissions_for(RbacFeature::Analyze).into_iter().filter(|permission| permission.required);
@@ -54,7 +60,9 @@ impl ServiceAccess {
 
         let of_pods = match self.via {
             ServiceTransport::Proxy => "",
-            ServiceTransport::PortForward => "# A port-forward also lists and reaches every pod of its namespace.\n",
+            ServiceTransport::PortForward => {
+                "# A port-forward also reaches every pod of its namespace, and shows its environment variables.\n"
+            }
         };
         let role = bound_role("Role", &name, Some(&self.service.namespace), &rules.concat(), grantee);
         format!(

@@ -5,6 +5,7 @@ use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::rbac::{CLUSTER_EXPOSURE, RbacFeature, ServiceAccess, grant_yaml, user_name};
 use crate::cluster::service_client::ServiceClient;
+use crate::core::model::suggestion::Suggestion;
 use crate::metrics::first_candidate;
 
 #[derive(Clone, Copy)]
@@ -15,6 +16,12 @@ pub(super) struct Grants<'a> {
 }
 
 impl Grants<'_> {
+    /// Prints the manifests for a rollout.
+    pub(super) fn command(self) -> Suggestion {
+        let service = self.prometheus.source().as_ref().and_then(ServiceAccess::to);
+        self.scope.check_command().with_flags(&service.map_or_else(|| " --grant".to_owned(), |one| one.grant_flags()))
+    }
+
     /// `None` if the current user lacks nothing for the feature.
     pub(super) async fn manifests(
         self,

@@ -8,7 +8,7 @@ use super::{Check, Group};
 use crate::cli::args::prometheus::PrometheusFlags;
 use crate::cli::environment::{self, Scope};
 use crate::cluster::client::connection::Connection;
-use crate::cluster::discovery::has_no_pods;
+use crate::cluster::discovery::has_pods;
 use crate::cluster::resources::provider;
 use crate::cluster::service_client::ServiceClient;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
@@ -54,7 +54,7 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
     let reading = match server.read_clock().await {
         Ok(reading) => reading,
         Err(error) => {
-            let hint = error.grant_command().map_or_else(|| hint.into(), grant_hint);
+            let hint = error.kind.grant_command().map_or_else(|| hint.into(), grant_hint);
             return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)];
         }
     };
@@ -67,19 +67,22 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
-    if let Some(not_checked) = without_pods(connection).await {
-        return vec![reachability, not_checked];
-    }
     vec![reachability, available_metrics_check(connection, server, source, now).await]
 }
 
 /// Without pods, a server rightly has no series.
 async fn without_pods(connection: &Connection) -> Option<Check> {
     let namespace = &connection.namespace;
-    has_no_pods(&connection.read, namespace).await.then(|| {
-        let text = format!("not checked: the metrics of namespace {namespace}, which has no pods");
-        Check::warn("prometheus-metrics", text, "pass -n with a namespace that has pods")
-    })
+    let (reason, hint) = match has_pods(&connection.read, namespace).await {
+        Some(true) => return None,
+        Some(false) => ("which has no pods", "pass -n with a namespace that has pods"),
+        None => ("whose pods could not be listed", "check again with the permissions of a rollout"),
+    };
+    Some(Check::warn(
+        "prometheus-metrics",
+        format!("not checked: the metrics of namespace {namespace}, {reason}"),
+        hint,
+    ))
 }
 
 /// Checks which evaluators have the metrics they need for the namespace's pods.
@@ -134,6 +137,9 @@ async fn available_metrics_check(
         Err(error) => return query_failed(&error),
     }
     if available.is_empty() {
+        if let Some(not_checked) = without_pods(connection).await {
+            return not_checked;
+        }
         let text = format!("Prometheus has no pod metrics in namespace {namespace} for {}", unavailable.join(", "));
         let hint = format!("it {}: {}", detected.coverage.cause(), detected.coverage.next_step());
         return Check::warn(ID, sanitize(&text).into_owned(), hint);
@@ -187,7 +193,11 @@ async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) 
             }
             let details = std::iter::once(&failure.reason).chain(failure.candidates.iter().take(MAX_LISTED_CANDIDATES));
             let text = details.map(String::as_str).collect::<Vec<_>>().join("; ");
-            vec![Check::warn(ID, sanitize(&text).into_owned(), naming_hint(connection).await)]
+            let hint = match failure.check {
+                Some(check) => grant_hint(*check),
+                None => naming_hint(connection).await.into(),
+            };
+            vec![Check::warn(ID, sanitize(&text).into_owned(), hint)]
         }
     }
 }

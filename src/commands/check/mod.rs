@@ -172,7 +172,7 @@ pub(crate) async fn run(
     if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
-        write_table(&report, &kube.connection_flags(), stdout_columns(), out)?;
+        write_table(&report, &grants.command(), &kube.connection_flags(), stdout_columns(), out)?;
     }
     Ok(exit_for(report.success))
 }
@@ -336,7 +336,13 @@ fn shadow_check(plugins: &BTreeSet<PathBuf>) -> Check {
     Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
 }
 
-fn write_table(report: &Report, flags: &ConnectionFlags, columns: usize, out: &mut dyn Write) -> io::Result<()> {
+fn write_table(
+    report: &Report,
+    grant_command: &Suggestion,
+    flags: &ConnectionFlags,
+    columns: usize,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     for group in &report.groups {
         // The group is called "rights" in JSON, where names never change.
         let heading = if group.name == "rights" { "permissions" } else { group.name };
@@ -352,7 +358,7 @@ fn write_table(report: &Report, flags: &ConnectionFlags, columns: usize, out: &m
         writeln!(out)?;
     }
     if let Some(grant) = &report.grant {
-        let command = flags.show(Suggestion::kapr("check").with_flags(" --grant"));
+        let command = flags.show(grant_command.clone());
         writeln!(out, "An administrator can grant the missing permissions with these manifests (`{command}`):\n")?;
         for line in grant.lines() {
             writeln!(out, "{}", sanitize(line))?;
@@ -416,7 +422,7 @@ mod tests {
             vec![Check::pass("a", "fine"), Check::warn("b", "odd", "do this"), Check::fail("c", "bad", "do that")];
         let report = Report::new(vec![Group { name: "cluster", checks }], None);
         let mut out = Vec::new();
-        write_table(&report, &ConnectionFlags::default(), 80, &mut out).unwrap();
+        write_table(&report, &Suggestion::kapr("check"), &ConnectionFlags::default(), 80, &mut out).unwrap();
         insta::assert_snapshot!(String::from_utf8(out).unwrap(), @r"
         cluster
         -------

@@ -207,7 +207,8 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>
 
 fn missing_permission_check(verbs_and_resource: &str, permission: Permission) -> Check {
     let resource = permission.resource_path().replace('/', "-");
-    let text = format!("no permission to {verbs_and_resource}");
+    let extent = if permission.namespaced || permission.name.is_some() { "" } else { " in the whole cluster" };
+    let text = format!("no permission to {verbs_and_resource}{extent}");
     let grant = if permission.namespaced { "" } else { "; see --grant=cluster" };
     let hint = format!("needed to {}{grant}", permission.why);
     if permission.required {
@@ -230,6 +231,7 @@ fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
             other.target() == permission.target()
                 && other.name == permission.name
                 && other.required == permission.required
+                && other.namespaced == permission.namespaced
         };
         match lines.iter_mut().find(|(_, first)| shares_line(first)) {
             Some((verbs, _)) => verbs.push(permission.verb),

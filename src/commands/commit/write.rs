@@ -80,7 +80,11 @@ impl Chooser<'_> {
             change.undo().await;
             return Err(error.into());
         }
-        change.finish().await;
+        // With its mark, a file would be left out of the user's commit.
+        for file in change.marked_files() {
+            let marks = file.marks().collect::<Vec<_>>().join(" and ");
+            warn(&[format!("{} is no longer marked {marks}, so that you can commit it", file.path)]);
+        }
         for item in items {
             item.is_staged = !item.placement.files.is_empty();
         }

@@ -22,6 +22,7 @@ use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::{ControllerRef, TargetPod};
 use crate::core::eviction::places::{BoundVolume, Constraints, Place, Surroundings};
 use crate::core::eviction::verdict::{Movement, PodFacts, Verdict, needs_new_place};
+use crate::core::model::failed_requests::Read;
 use crate::core::model::pod::{PodUid, REVISION_HASH};
 use crate::core::model::workload::WorkloadKind;
 
@@ -70,8 +71,12 @@ impl<'a> FactReader<'a> {
 
     /// All pods of the namespace. Empty if they cannot be listed.
     pub(super) async fn pods(&self) -> &[TargetPod] {
-        let all = TargetPodFilter::default();
-        self.pods.get_or_init(|| self.lifecycle.targets(self.namespace, &all)).await.as_deref().unwrap_or_default()
+        let list = async || {
+            let is_this_list = |read: &Read| read.resource == "pods" && read.namespace() == Some(self.namespace);
+            let listed = self.lifecycle.targets(self.namespace, &TargetPodFilter::default()).await;
+            listed.inspect_err(|_| self.connection.failures().mark_reported(is_this_list))
+        };
+        self.pods.get_or_init(list).await.as_deref().unwrap_or_default()
     }
 
     pub(super) fn unread_pods_warning(&self) -> Option<String> {

@@ -5,20 +5,29 @@ use std::collections::BTreeMap;
 use super::StatusArgs;
 use crate::cli::session::Session;
 use crate::cli::ui::progress;
+use crate::cli::ui::streams::note;
 use crate::clock::Clock as _;
 use crate::core::base::name_list::name_list;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::request::Request;
+use crate::core::record::journal::Record;
 use crate::core::record::run::policy::Policy;
 use crate::core::status::Status;
+use crate::core::status::followup::Purpose;
 use crate::core::status::next_step::NextStep;
 use crate::core::status::remedy::Remedy;
 use crate::core::status::reports::Reports;
 use crate::core::status::throttling::{Limited, RecentMemory};
+use crate::engine::followup::Followed;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
+use crate::metrics::lack_of_tls;
+use crate::render::preflight::grant_hint;
+use crate::store::RecordOwner;
+use crate::workflows::followup;
 use crate::workflows::validated_values::recommendation_of;
 
 const MAX_NAMES: usize = 3;
@@ -46,6 +55,19 @@ impl Throttling {
     }
 }
 
+/// One result for each of `records`, or none if kapr does not send the credentials. [`read_throttling`] then says why.
+pub(super) async fn read_follow_ups(
+    args: &StatusArgs,
+    session: &Session,
+    records: &[(RecordOwner, &Record)],
+) -> CommandResult<Vec<Followed>> {
+    if lack_of_tls(&args.prometheus.resolve()?).is_some() {
+        session.warn(&["past decreases were not checked".to_owned()]);
+        return Ok(Vec::new());
+    }
+    followup::read(session, &args.prometheus, records, Purpose::Verdicts).await
+}
+
 /// A Prometheus that cannot be asked fails no command, but is named.
 pub(super) async fn read_throttling(
     args: &StatusArgs,
@@ -70,6 +92,11 @@ pub(super) async fn read_throttling(
     let mut notices = Vec::new();
     let query = Box::pin(preflight.usage(&source, &targets, None, &mut notices, &progress::update, &mut keep));
     let result = progress::during(session.mode(), "querying throttling", Some(0), query).await;
+    let result =
+        lack_of_tls(&source).map_or(result, |error| Err(PreflightError::MetricsUnavailable(error.to_string())));
+    if let Some(check) = result.as_ref().err().and_then(PreflightError::grant_command) {
+        note(grant_hint(check.clone()));
+    }
 
     let unknown = limited
         .iter()

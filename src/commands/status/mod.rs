@@ -30,7 +30,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 use crate::core::record::lease::LeaseHolder;
 use crate::core::rollout::final_check::FinalCheck;
-use crate::core::status::followup::{FollowUp, Purpose};
+use crate::core::status::followup::FollowUp;
 use crate::core::status::next_step::{CurrentState, Next, Observed};
 use crate::core::status::overview::SortBy;
 use crate::core::status::remedy::RemedyFacts;
@@ -152,7 +152,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     let mut follow_up = None;
     if args.verify {
         let records = [(RecordOwner::of(&workload), &*status.record)];
-        let mut followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
+        let mut followed = findings::read_follow_ups(args, session, &records).await?;
         follow_up = followed.pop().and_then(|followed| followed.follow_up);
     }
     Box::pin(diagnose(args, session, &mut status, &workload)).await?;
@@ -266,7 +266,7 @@ async fn verify(
     }
 
     let records = rows.iter().filter_map(|row| Some((owner_of(row), row.record.as_ref().ok()?))).collect::<Vec<_>>();
-    let followed = followup::read(session, &args.prometheus, &records, Purpose::Verdicts).await?;
+    let followed = findings::read_follow_ups(args, session, &records).await?;
     for (row, followed) in rows.iter_mut().filter(|row| row.record.is_ok()).zip(followed) {
         row.follow_up = followed.follow_up;
     }

@@ -126,6 +126,13 @@ impl FailureLog {
         self.state().reads.retain(|read, entry| entry.is_reported || !is_replaced(read));
     }
 
+    /// For reads that the command does without, and names in a warning of its own.
+    pub(crate) fn mark_reported(&self, is_named: impl Fn(&Read) -> bool) {
+        for (read, entry) in &mut self.state().reads {
+            entry.is_reported |= is_named(read);
+        }
+    }
+
     /// The error of a request that keeps failing.
     pub(crate) fn set_last_error(&self, message: Option<String>) {
         self.state().last_error = message;

@@ -66,6 +66,8 @@ pub enum PreflightError {
         provider_hint: Option<String>,
         /// A discovered server has answered, and has no series for the pods.
         lacks_series: bool,
+        /// Prints the Role for a discovered Service that the user may not query.
+        check: Option<Box<Suggestion>>,
     },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
@@ -176,6 +178,15 @@ impl PreflightError {
     pub(crate) fn forced(&self) -> Option<&Suggestion> {
         if let Self::Hazard { refusal, .. } = self {
             refusal.forced.as_ref().filter(|_| !refusal.is_denial())
+        } else {
+            None
+        }
+    }
+
+    /// The command that prints the missing Role for the Service of Prometheus.
+    pub(crate) fn grant_command(&self) -> Option<&Suggestion> {
+        if let Self::MetricsForbidden { check, .. } | Self::PrometheusNotConfigured { check: Some(check), .. } = self {
+            Some(check)
         } else {
             None
         }

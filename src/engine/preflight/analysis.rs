@@ -74,11 +74,12 @@ impl PreflightRunner<'_> {
                 reason: format!("discovery failed: {error}"),
                 candidates: Vec::new(),
                 lacks_series: false,
+                check: None,
             }),
         };
         let source = match discovered {
             Ok(source) => source,
-            Err(DiscoveryFailure { reason, candidates, lacks_series }) => {
+            Err(DiscoveryFailure { reason, candidates, lacks_series, check }) => {
                 let needed_by = needed_by.to_owned();
                 let provider_hint = self.cluster.prometheus_hint(self.connection).await;
                 return Err(PreflightError::PrometheusNotConfigured {
@@ -87,6 +88,7 @@ impl PreflightRunner<'_> {
                     candidates,
                     provider_hint,
                     lacks_series,
+                    check,
                 });
             }
         };

@@ -68,7 +68,9 @@ impl PreflightRunner<'_> {
         let mut permissions = permissions_for(RbacFeature::VerifyStartup);
         permissions.retain(|permission| permission.required);
         if let Some(first) = self.missing_permissions(&reference.namespace, &permissions).await?.first() {
-            return Ok(Err(GapReason::Other(format!("a trial pod needs permission to {first}"))));
+            return Ok(Err(GapReason::Other(format!(
+                "a trial pod needs permission to {first}; see check --grant=verify-startup"
+            ))));
         }
         let context = self.cluster.trial_context(reference).await?;
         if let Some(reason) =

@@ -1,7 +1,7 @@
 //! The external renderers, kubectl and helm, and git for their charts, run with a timeout.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _, Read as _, Seek as _};
+use std::io::{self, Read as _, Seek as _};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -173,21 +173,24 @@ impl Tools {
         command.args(args).current_dir(directory).stdin(Stdio::null()).env("GIT_TERMINAL_PROMPT", "0");
         // Rendering needs no cluster.
         command.env("KUBECONFIG", directory.join("no-kubeconfig"));
-        // Their own children outlive a timeout. At a terminal they stay in the foreground, where ssh can prompt.
-        if !io::stdin().is_terminal() {
-            crate::program::tie_to_this_process(&mut command);
+        // In a group of their own, their children end with them. At a terminal they stay in the foreground, where ssh can prompt.
+        if !crate::program::has_terminal() {
+            crate::program::shield_from_interrupt(&mut command);
         }
         let spawned = command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?).spawn();
         let mut child = spawned.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ToolError::Missing(name),
             _ => error.into(),
         })?;
+        let tie = crate::program::Tie::to(Some(child.id()));
         let started = Instant::now();
         let status = loop {
             if let Some(status) = child.try_wait()? {
+                tie.release();
                 break status;
             }
             if started.elapsed() >= self.timeout || self.cancelled.load(Ordering::Relaxed) {
+                drop(tie);
                 // The child may have exited in the meantime.
                 let _ = child.kill();
                 let _ = child.wait();

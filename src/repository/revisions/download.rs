@@ -96,8 +96,8 @@ fn request(tools: &Tools, mut command: Command, scratch: &Path, arguments: &[&st
     let is_attended = std::io::stdin().is_terminal();
     command.envs(WITHOUT_PROMPTS.into_iter().filter(|(variable, _)| is_attended || *variable != "GIT_ASKPASS"));
 
-    // Its HTTP helper or ssh outlives a git that is killed at the timeout.
-    crate::program::tie_to_this_process(&mut command);
+    // It never prompts, and its HTTP helper or ssh must end with it.
+    crate::program::shield_from_interrupt(&mut command);
 
     tools.run_git(command, scratch, arguments).ok()
 }

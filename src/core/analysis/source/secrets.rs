@@ -13,6 +13,8 @@ pub(crate) const REDACTED: &str = "REDACTED";
 /// Headers and query parameters known not to be secret, lowercased and without punctuation. All others are redacted.
 const NON_SECRET_NAMES: &[&str] = &[
     "accept",
+    "acceptencoding",
+    "cachecontrol",
     "cluster",
     "dedup",
     "denypartialresponse",
@@ -104,6 +106,18 @@ fn is_non_secret(name: &str) -> bool {
     NON_SECRET_NAMES.contains(&letters.as_str())
 }
 
+/// By its name, or by a value that is as long and as opaque as a token.
+fn is_credential(name: &str, value: &str) -> bool {
+    const WORDS: [&str; 11] =
+        ["auth", "cookie", "credential", "jwt", "key", "pass", "pwd", "secret", "session", "sig", "token"];
+    const MIN_TOKEN_LEN: usize = 12;
+
+    let has_word = WORDS.iter().any(|word| name.to_ascii_lowercase().contains(word));
+    let is_selector = value.starts_with('{') || value.to_ascii_lowercase().starts_with("%7b");
+    let is_opaque = value.len() >= MIN_TOKEN_LEN && !is_selector;
+    !is_non_secret(name) && !value.is_empty() && (has_word || is_opaque)
+}
+
 impl PrometheusSource {
     /// The settings as stored and printed. File paths are kept; their contents are not read.
     pub fn redacted(&self) -> Self {
@@ -143,13 +157,18 @@ impl PrometheusSource {
         secrets
     }
 
-    /// Whether a request has anything that may be a token or password.
+    /// Whether a request has a token or password. Unlike the redaction, it lets a setting such as `timeout=30s` pass.
     pub(crate) fn sends_credentials(&self) -> bool {
+        let parts = UrlParts::of(self.url.as_deref().unwrap_or_default());
         let logins = [&self.bearer_token_file, &self.token_command, &self.basic_user];
-        logins.into_iter().any(Option::is_some)
-            || self.sigv4.is_some()
+        let has_login = logins.into_iter().any(Option::is_some) || self.sigv4.is_some() || parts.user_info.is_some();
+
+        let parameters = parts.query.into_iter().flat_map(|query| query.split('&'));
+        let parameters = parameters.map(|pair| pair.split_once('=').unwrap_or(("", pair)));
+        let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        has_login
             || self.header_files.keys().any(|name| !is_non_secret(name))
-            || !self.secrets().is_empty()
+            || parameters.chain(headers).any(|(name, value)| is_credential(name, value))
     }
 
     /// The warning for inline secrets, naming the flags that read them from files.

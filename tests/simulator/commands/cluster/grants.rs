@@ -41,7 +41,8 @@ async fn only_the_grant_for_the_cluster_reads_other_namespaces() {
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_forbidden_prometheus_is_granted_by_its_name(#[values("", SERVICE)] flags: &str) {
-    let shop = web(1).prometheus().start().await;
+    let shop = web(1).with_container(&json!({"resources": {"limits": {"cpu": "1"}}})).prometheus().start().await;
+    shop.settle().await;
     assert_eq!(shop.kapr(&format!("check --grant {flags}")).await.succeeds().stdout, "");
 
     shop.sandbox.deny(vec![DenyRule::new("*", "", "services", "proxy")]);
@@ -52,8 +53,10 @@ async fn a_forbidden_prometheus_is_granted_by_its_name(#[values("", SERVICE)] fl
     let denial =
         StatusError::new(403, "Forbidden", r#"services "prometheus:web" is forbidden: User "ann" cannot get it"#);
     reject(&shop, denial, |request| request.path.contains("/proxy/"));
-    let refused = shop.kapr(&format!("recommend {SERVICE}")).await.exits_with(7);
-    assert_contains(&unwrapped(&refused.stderr), &["create services/proxy", "kapr check", "--grant"]);
+    for (command, code) in [("recommend", 7), ("status --verify", 0), ("check", 0)] {
+        let output = shop.kapr(&format!("{command} {flags}")).await.exits_with(code);
+        assert_contains(&unwrapped(&(output.stdout + &output.stderr)), &[&format!("--grant {SERVICE}")]);
+    }
 }
 
 #[rstest]

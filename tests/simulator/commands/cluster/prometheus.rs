@@ -56,7 +56,13 @@ async fn credentials_without_tls_stop_only_what_needs_prometheus() {
     assert_contains(&roll_out(&shop, "--limits memory=100Mi").await.exits_with(7).stderr, &["plain HTTP"]);
     shop.assert_untouched();
 
-    shop.kapr("status --verify").await.succeeds();
+    let decrease = "rollout deploy/web --requests cpu=90m --verify=false --steps=100% --pause=0s --yes";
+    shop.kapr(decrease).await.succeeds();
+    for scope in ["", "deploy/web"] {
+        assert_contains(&shop.kapr(&format!("status {scope} --verify")).await.succeeds().stderr, &["plain HTTP"]);
+        shop.kapr(&format!("status {scope} --verify --exit-code=all")).await.exits_with(8);
+    }
+
     roll_out(&shop, "--limits memory=200Mi").await.succeeds();
     shop.assert_all_at("web", "limits.memory=200Mi");
     shop.kapr("rollback deploy/web --yes").await.succeeds();

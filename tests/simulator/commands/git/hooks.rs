@@ -95,3 +95,13 @@ async fn a_mark_of_the_index_hides_no_edit(#[values("assume-unchanged", "skip-wo
     assert_eq!(shop.git("show HEAD:web.yaml"), old.replace("100m", "150m"));
     assert_eq!(shop.git("ls-files -v"), marks);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_staged_edit_of_a_marked_file_can_be_committed() {
+    let shop = validated(web()).await;
+    shop.git("update-index --skip-worktree web.yaml");
+
+    shop.kapr(&format!("{COMMIT} --no-commit")).await.succeeds();
+    shop.git("commit --file .git/KAPR_MSG -- web.yaml");
+    assert_eq!(files_of_last_commit(&shop), "web.yaml\n");
+}
