@@ -46,6 +46,7 @@ impl Git {
         &'a self,
         files: &Edits,
         originals: &'a Edits,
+        marked: &[MarkedFile],
     ) -> Result<PendingChange<'a>, GitError> {
         let parent = self.head().await?;
         if self.is_sparse().await {
@@ -53,8 +54,7 @@ impl Git {
             self.run_on("checkout", &["--quiet", "--ignore-skip-worktree-bits"], &missing).await?;
         }
         let dirty = self.diff_names(&[&parent]).await?;
-        let mut marked = self.marked_files().await?;
-        marked.retain(|file| files.contains_key(&file.path));
+        let marked = marked.iter().filter(|file| files.contains_key(&file.path)).cloned().collect();
 
         let (written, edits) = (BTreeSet::new(), files.clone());
         let mut change = PendingChange { git: self, parent, originals, written, edits, marked, dirty, commit: None };

@@ -46,7 +46,7 @@ pub(crate) struct Planner {
     installed: Arc<AsyncMutex<BTreeMap<String, gitops::InstalledReleases>>>,
     /// The files that are modified or untracked.
     pub dirty: Vec<String>,
-    /// Those of them whose change a mark hides from git.
+    /// The files whose changes a mark would hide from git.
     pub marked: Vec<MarkedFile>,
 }
 
@@ -93,8 +93,7 @@ impl Planner {
         let repository =
             blocking(&tools, signals, build_index).await?.map_err(|error| CommandError::refused(error.to_string()))?;
         let dirty = signals.interruptible("interrupted", git.dirty()).await??;
-        let mut marked = if dirty.is_empty() { Vec::new() } else { git.marked_files().await? };
-        marked.retain(|file| dirty.contains(&file.path));
+        let marked = git.marked_files().await?;
         Ok(Self {
             repository: Arc::new(Mutex::new(repository)),
             options,

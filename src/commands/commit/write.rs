@@ -75,7 +75,7 @@ impl Chooser<'_> {
             Some(_) | None => MESSAGE_FILE.to_owned(),
         };
         let message_file = git.save(&file_name, &messages.join("\n")).await?;
-        let change = git.write(&files, &originals).await?;
+        let change = git.write(&files, &originals, &self.planner.marked).await?;
         if let Err(error) = change.stage().await {
             change.undo().await;
             return Err(error.into());
@@ -147,7 +147,8 @@ impl Chooser<'_> {
     }
 
     async fn commit_or_undo(&self, item: &CommitItem) -> CommandResult<Commit> {
-        let mut change = self.git.write(&item.placement.files, &item.placement.original_files).await?;
+        let mut change =
+            self.git.write(&item.placement.files, &item.placement.original_files, &self.planner.marked).await?;
         let error = match self.commit_through_hooks(item, &mut change).await {
             Ok(commit) => {
                 change.finish().await;

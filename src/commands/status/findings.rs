@@ -55,14 +55,14 @@ impl Throttling {
     }
 }
 
-/// One result for each of `records`, or none if kapr does not send the credentials. [`read_throttling`] then says why.
+/// One result for each of `records`, or none if kapr does not send the credentials.
 pub(super) async fn read_follow_ups(
     args: &StatusArgs,
     session: &Session,
     records: &[(RecordOwner, &Record)],
 ) -> CommandResult<Vec<Followed>> {
-    if lack_of_tls(&args.prometheus.resolve()?).is_some() {
-        session.warn(&["past decreases were not checked".to_owned()]);
+    if let Some(error) = lack_of_tls(&args.prometheus.resolve()?) {
+        session.warn(&[format!("past decreases were not checked: {error}")]);
         return Ok(Vec::new());
     }
     followup::read(session, &args.prometheus, records, Purpose::Verdicts).await

@@ -256,7 +256,10 @@ impl PreflightReport {
                 }
             }
             StartDecision::Denied(denial) => {
-                errors.push(denied_error(denial, reference, &spec.revision(), spec.recommendation.containers()));
+                // The `--force` that known harm suggests would not lift the denial.
+                let harm = errors.iter().position(|error| error.forced().is_some());
+                let denied = denied_error(denial, reference, &spec.revision(), spec.recommendation.containers());
+                errors.insert(harm.unwrap_or(errors.len()), denied);
             }
             StartDecision::Start | StartDecision::Supersede(_) => {
                 errors.extend(self.safety.errors(&self.record, spec));

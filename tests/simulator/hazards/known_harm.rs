@@ -388,3 +388,14 @@ async fn only_the_amounts_of_a_revert_are_exempt(#[case] amount: &str, #[case] c
 
     shop.kapr(&format!("rollout --from git {AT_ONCE}")).await.exits_with(code);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forced_value_that_has_failed_is_refused_as_denied() {
+    let shop = Row::CpuUsage.start().await;
+    shop.sandbox.behave(NAMESPACE, "web", |pod| pod.crash_after_resize = Some(Duration::from_millis(200)));
+    let rollout = format!("rollout deployment/web --limits cpu=600m {AT_ONCE}");
+    shop.kapr(&format!("{rollout} --force --verify=false")).await.exits_with(3);
+
+    shop.settle().await;
+    shop.kapr(&rollout).await.fails_with(7, &["kapr allow"]);
+}
