@@ -95,7 +95,8 @@ impl Run {
             startup_mode: entry["verifyStartup"].as_str().map(str::to_owned),
             ..Self::default()
         };
-        if entry["supersedes"].is_null() {
+        // The values of a run that was reopened only for a startup check stay adopted.
+        if entry["supersedes"].is_null() || (has_passed && previous.only_checks_startup) {
             return run;
         }
         if has_passed {

@@ -64,11 +64,13 @@ impl RunStarted {
 }
 
 impl Run {
-    /// Whether only its persistence is left. A decrease has not passed while its startup check is open.
+    /// Whether only its persistence is left. A decrease has not passed while its startup check is open, unless it was adopted
+    /// before that check: the template then keeps its values, so the pods must too.
     pub(super) fn has_passed(&self) -> bool {
         let awaits_startup = self.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed);
         let lowers = || !lowered(&self.started.target, &self.distinct_baselines()).is_empty();
-        self.started.task.is_rollout() && self.is_validated() && !(awaits_startup && lowers())
+        let is_open = awaits_startup && lowers() && !self.has_finished_adoption();
+        self.started.task.is_rollout() && self.is_validated() && !is_open
     }
 
     /// The run as a prompt shows its rollback: without the values that stay.

@@ -429,7 +429,11 @@ impl Record {
                 adoption.clone_from(&old.adoption);
             }
             if started.keeps_superseded {
-                summary.outcome = RunOutcome::ValidatedWithoutPersistence;
+                summary.outcome = if old.has_finished_adoption() {
+                    RunOutcome::Persisted
+                } else {
+                    RunOutcome::ValidatedWithoutPersistence
+                };
             } else if started.supersedes == Some(old.started.run) {
                 superseded_targets.clone_from(&old.superseded_targets);
                 superseded_targets.push(old.started.target.clone());

@@ -152,7 +152,11 @@ impl Run {
 
     /// Whether an abort has stopped only a later startup check, of values that were adopted before it.
     pub(crate) const fn keeps_adoption(&self) -> bool {
-        self.keeps_validation && matches!(self.adoption, Some(AdoptionState::Finished(_)))
+        self.keeps_validation && self.has_finished_adoption()
+    }
+
+    pub(super) const fn has_finished_adoption(&self) -> bool {
+        matches!(self.adoption, Some(AdoptionState::Finished(_)))
     }
 
     /// How the run ended, if it has.
