@@ -10,6 +10,7 @@ use super::{Run, RunStarted, Stage};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Setting, Slot};
 use crate::core::record::run::cause::Cause;
+use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::lowered;
 use crate::core::record::startup::StartupCheck;
 
@@ -71,6 +72,11 @@ impl Run {
         let lowers = || !lowered(&self.started.target, &self.distinct_baselines()).is_empty();
         let is_open = awaits_startup && lowers() && !self.has_finished_adoption();
         self.started.task.is_rollout() && self.is_validated() && !is_open
+    }
+
+    /// For a run that has passed, and is superseded.
+    pub(super) const fn outcome_if_kept(&self) -> RunOutcome {
+        if self.has_finished_adoption() { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
     }
 
     /// The run as a prompt shows its rollback: without the values that stay.

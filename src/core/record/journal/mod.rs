@@ -429,11 +429,7 @@ impl Record {
                 adoption.clone_from(&old.adoption);
             }
             if started.keeps_superseded {
-                summary.outcome = if old.has_finished_adoption() {
-                    RunOutcome::Persisted
-                } else {
-                    RunOutcome::ValidatedWithoutPersistence
-                };
+                summary.outcome = old.outcome_if_kept();
             } else if started.supersedes == Some(old.started.run) {
                 superseded_targets.clone_from(&old.superseded_targets);
                 superseded_targets.push(old.started.target.clone());
