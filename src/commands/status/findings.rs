@@ -61,7 +61,9 @@ pub(super) async fn read_follow_ups(
     session: &Session,
     records: &[(RecordOwner, &Record)],
 ) -> CommandResult<Vec<Followed>> {
-    if let Some(error) = lack_of_tls(&args.prometheus.resolve()?) {
+    // A plain `--exit-code` would pass without these checks, so it gets the error.
+    let may_go_on = args.exit_code.is_none() || args.exits_on_trouble();
+    if may_go_on && let Some(error) = lack_of_tls(&args.prometheus.resolve()?) {
         session.warn(&[format!("past decreases were not checked: {error}")]);
         return Ok(Vec::new());
     }

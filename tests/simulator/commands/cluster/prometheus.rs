@@ -61,6 +61,7 @@ async fn credentials_without_tls_stop_only_what_needs_prometheus() {
     for scope in ["", "deploy/web"] {
         assert_contains(&shop.kapr(&format!("status {scope} --verify")).await.succeeds().stderr, &["plain HTTP"]);
         shop.kapr(&format!("status {scope} --verify --exit-code=all")).await.exits_with(8);
+        shop.kapr(&format!("status {scope} --verify --exit-code")).await.exits_with(7);
     }
 
     roll_out(&shop, "--limits memory=200Mi").await.succeeds();
