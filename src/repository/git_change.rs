@@ -1,10 +1,10 @@
-//! Writes, stages, commits and undoes an edit, and finds the changes of git hooks. Nothing else writes to the work tree.
+//! Writes, stages, commits and undoes an edit, and finds the changes of git hooks. Only `git_aside.rs` also writes to the work tree.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::files::{Edits, folder};
+use super::files::{Edits, base_name, folder};
 use super::git::{Git, GitError};
 use super::git_marks::MarkedFile;
 
@@ -13,9 +13,9 @@ const UNDONE: &str = "KAPR_UNDONE";
 
 /// An edit that has been written to the work tree.
 pub(crate) struct PendingChange<'a> {
-    git: &'a Git,
+    pub(super) git: &'a Git,
     /// `HEAD` before the edit.
-    parent: String,
+    pub(super) parent: String,
     /// The contents that the edit replaces. New files are absent.
     originals: &'a Edits,
     /// The files that were opened for writing.
@@ -82,7 +82,7 @@ impl Git {
     }
 
     /// Does nothing without files, where git would take all of them.
-    async fn run_on(
+    pub(super) async fn run_on(
         &self,
         subcommand: &'static str,
         options: &[&str],
@@ -260,7 +260,7 @@ impl PendingChange<'_> {
             let path = self.git.root.join(file);
             let content = std::fs::read(&path).unwrap_or_default();
             if !content.is_empty() && self.edits.get(file).is_none_or(|text| text.as_bytes() != content) {
-                let copy = self.save_copy(file, &content).await;
+                let copy = self.save_copy(file, &content).await.ok();
                 let is_saved = copy.is_some();
                 copies.push((file.clone(), copy));
                 if !is_saved {
@@ -276,12 +276,13 @@ impl PendingChange<'_> {
         copies
     }
 
-    async fn save_copy(&self, file: &str, content: &[u8]) -> Option<PathBuf> {
-        let git_directory = self.git.query("rev-parse", &["--absolute-git-dir"]).await.ok()?;
-        let directory =
-            tempfile::Builder::new().prefix(&format!("{UNDONE}.")).tempdir_in(git_directory.trim_end()).ok()?;
+    pub(super) async fn save_copy(&self, file: &str, content: &[u8]) -> Result<PathBuf, GitError> {
+        let failed = |error| GitError::File { file: file.to_owned(), error };
+        let git_directory = self.git.query("rev-parse", &["--absolute-git-dir"]).await?;
+        let directory = tempfile::Builder::new().prefix(&format!("{UNDONE}.")).tempdir_in(git_directory.trim_end());
 
-        let path = directory.keep().join(Path::new(file).file_name()?);
-        std::fs::write(&path, content).ok().map(|()| path)
+        let path = directory.map_err(failed)?.keep().join(base_name(file));
+        std::fs::write(&path, content).map_err(failed)?;
+        Ok(path)
     }
 }

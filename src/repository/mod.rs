@@ -26,6 +26,7 @@ pub mod files;
 mod followers;
 pub(crate) mod forge;
 pub(crate) mod git;
+pub(crate) mod git_aside;
 pub(crate) mod git_change;
 pub(crate) mod git_commits;
 pub(crate) mod git_history;

@@ -8,6 +8,7 @@ mod declare;
 mod edits;
 mod hazards;
 mod history;
+mod hooks;
 #[cfg(test)]
 mod name_tests;
 mod next_steps;

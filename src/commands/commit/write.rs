@@ -1,33 +1,20 @@
-//! Writes the planned edits: as one commit each, through the user's hooks, or only to the index.
+//! Writes the planned edits: as one commit each, or only to the index.
 
 use super::choice::Chooser;
+use super::hooks::{Commit, PlannedCommit};
 use super::output::CommitItem;
 use super::selection::workload_label;
 use crate::cli::ui::streams::{warn, write_stderr};
 use crate::core::model::suggestion::Hint;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{EditSummary, prefixed};
-use crate::render::term::text::{plural, sanitize, shell_quote};
+use crate::render::term::text::{plural, shell_quote};
 use crate::repository::Repository;
 use crate::repository::files::Edits;
-use crate::repository::git_change::{PendingChange, Undone};
 use crate::workflows::renderers::interrupted;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
 const MESSAGE_FILE: &str = "KAPR_MSG";
-
-const MESSAGE_HINT: &str = "if a hook has rejected the message, see --subject-prefix and --signoff";
-
-const NO_COMMIT_HINT: &str = "to make the commit yourself, pass --no-commit, which leaves the verified edits staged";
-
-/// The most times that `git commit` runs for one workload. Each of several hooks may fail once to change a file.
-const MAX_ATTEMPTS: usize = 3;
-
-/// A commit, with the contents that its files have in the work tree.
-struct Commit {
-    id: String,
-    files: Edits,
-}
 
 impl Chooser<'_> {
     fn message(&self, item: &CommitItem) -> String {
@@ -119,7 +106,9 @@ impl Chooser<'_> {
             if item.placement.files.is_empty() {
                 continue;
             }
-            let (result, signal) = self.commit_despite_signal(item).await;
+            let workload = &item.recommendation.workload;
+            let planned = PlannedCommit { workload, placement: &item.placement, message: &self.message(item) };
+            let (result, signal) = self.commit_despite_signal(planned).await;
             commits += usize::from(result.is_ok());
             if let Some(signal) = signal {
                 item.commit = result.ok().map(|commit| commit.id);
@@ -133,8 +122,8 @@ impl Chooser<'_> {
     }
 
     /// Runs one commit to completion, and returns any signal that arrived meanwhile.
-    async fn commit_despite_signal(&self, item: &CommitItem) -> (CommandResult<Commit>, Option<i32>) {
-        let mut work = Box::pin(self.commit_or_undo(item));
+    async fn commit_despite_signal(&self, planned: PlannedCommit<'_>) -> (CommandResult<Commit>, Option<i32>) {
+        let mut work = Box::pin(self.commit_or_undo(planned));
         tokio::select! {
             // If the signal also killed git, report the signal.
             biased;
@@ -145,93 +134,4 @@ impl Chooser<'_> {
             result = &mut work => (result, None),
         }
     }
-
-    async fn commit_or_undo(&self, item: &CommitItem) -> CommandResult<Commit> {
-        let mut change =
-            self.git.write(&item.placement.files, &item.placement.original_files, &self.planner.marked).await?;
-        let error = match self.commit_through_hooks(item, &mut change).await {
-            Ok(commit) => {
-                change.finish().await;
-                return Ok(commit);
-            }
-            Err(error) => error,
-        };
-
-        let Undone { copies, patch } = change.undo().await;
-        let of_copies = copies.into_iter().map(|(file, copy)| match copy {
-            Some(copy) => {
-                format!("{file} was changed during the commit, and that content is saved in {}", copy.display())
-            }
-            None => format!("{file} was changed during the commit, so it still has that change and kapr's edit"),
-        });
-        let of_patch =
-            patch.map(|patch| format!("the changes to other files were undone, and saved in {}", patch.display()));
-        Err(of_copies.chain(of_patch).fold(error, CommandError::hint))
-    }
-
-    /// A hook that fails after changing files expects them to be staged, and the commit to be repeated.
-    async fn commit_through_hooks(&self, item: &CommitItem, change: &mut PendingChange<'_>) -> CommandResult<Commit> {
-        let message = self.message(item);
-        let mut verified = item.placement.files.clone();
-        let mut attempts = 1;
-        let id = loop {
-            let error = match change.commit(&verified, &message, self.args.signoff).await {
-                Ok(id) => break id,
-                Err(error) => CommandError::from(error).hint(MESSAGE_HINT).hint(NO_COMMIT_HINT),
-            };
-            let actual = change.in_work_tree().await?;
-            if actual == verified || attempts == MAX_ATTEMPTS {
-                return Err(error);
-            }
-            if let Err(problem) = self.verify_hook(item, change, &actual).await? {
-                return Err(error.hint(problem));
-            }
-            verified = actual;
-            attempts += 1;
-        };
-        let files = change.in_work_tree().await?;
-        let in_commit = change.in_commit().await?;
-        if in_commit != verified {
-            let verdict = self.verify_hook(item, change, &in_commit).await?;
-            verdict.map_err(|problem| CommandError::refused(problem).hint(NO_COMMIT_HINT))?;
-        }
-        // The user may have saved a file while a hook ran, so only the commit's own contents can undo it.
-        if files != in_commit && self.verify_hook(item, change, &files).await?.is_err() {
-            warn(&["files have changed during the commit; those changes are neither committed nor staged".to_owned()]);
-            return Ok(Commit { id, files: in_commit });
-        }
-        let name = workload_label(&item.recommendation.workload);
-        let by_hook = changed_by_hook(item, &in_commit);
-        if !by_hook.is_empty() {
-            write_stderr(&format!("{name}: the commit includes a hook's changes to {}\n", sanitize(&by_hook)));
-        }
-        let leftovers = Vec::from_iter(change.stage_leftovers().await?).join(", ");
-        if !leftovers.is_empty() {
-            warn(&[format!("{name}: a hook's changes to {leftovers} are staged, but not part of the commit")]);
-        }
-        Ok(Commit { id, files })
-    }
-
-    /// The inner error describes a change that the edit must not include.
-    async fn verify_hook(
-        &self,
-        item: &CommitItem,
-        change: &PendingChange<'_>,
-        actual: &Edits,
-    ) -> CommandResult<Result<(), String>> {
-        let mut planned = change.before(&actual.keys().cloned().collect()).await;
-        planned.extend(item.placement.files.clone());
-        let workload = &item.recommendation.workload;
-        let placement = item.placement.clone();
-        let verdict =
-            self.planner.verify_hook(self.session, workload, placement, planned, actual.clone(), self.signals).await?;
-        Ok(verdict
-            .map_err(|problem| format!("a git hook has changed {}, and {problem}", changed_by_hook(item, actual))))
-    }
-}
-
-/// Lists the files that do not have the planned contents.
-fn changed_by_hook(item: &CommitItem, actual: &Edits) -> String {
-    let changed = actual.iter().filter(|(file, text)| item.placement.files.get(*file) != Some(text));
-    changed.map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", ")
 }

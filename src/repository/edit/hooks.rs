@@ -3,7 +3,7 @@
 //! | the hook | kapr |
 //! |---|---|
 //! | stages its changes and passes | keeps the commit, and updates the index |
-//! | changes tracked files and fails, as under pre-commit | commits again with those files, up to twice |
+//! | changes tracked files and fails, as under pre-commit | commits those changes too, once the hook has repeated them |
 //! | passes without staging its changes | keeps the commit and warns; it stages the changes unless they change the render |
 //! | bumps `version` in `Chart.yaml` | does not count the new labels as a change |
 //! | changes the render of the commit, or keeps failing | makes no commit, and restores the files |

@@ -72,6 +72,21 @@ async fn an_edit_that_is_saved_while_a_hook_fails_is_not_lost() {
 
 #[rstest]
 #[tokio::test(start_paused = true)]
+async fn an_edit_that_is_saved_while_a_hook_fails_once_is_not_committed(
+    #[values("web.yaml", "other.yaml")] file: &str,
+) {
+    let shop = validated(web().file("other.yaml", "a: 1\n")).await;
+    let saves = format!("[ -e .git/once ] && exit 0\ntouch .git/once\necho '# mine' >> {file}\nexit 1");
+    install_hook(&shop, "pre-commit", &saves);
+
+    shop.kapr(COMMIT).await.succeeds();
+    assert!(!shop.git("show HEAD").contains("# mine"));
+    assert!(shop.read(file).ends_with("# mine\n"));
+    assert_eq!(uncommitted(&shop), format!(" M {file}\n"));
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
 async fn a_mark_of_the_index_hides_no_edit(#[values("assume-unchanged", "skip-worktree")] mark: &str) {
     let shop = validated(web()).await;
     let old = shop.read("web.yaml");
