@@ -376,7 +376,6 @@ impl From<PlacementError> for CommandError {
             PlacementError::Absent { .. } => {
                 "check --repo, name the source with --file, or declare a release with --chart and --values-file"
             }
-            PlacementError::SplitValues { .. } => "pass --values-file for each -f file of this release's helm upgrade",
             PlacementError::Overridden { .. } => "set the values in that file by hand, or remove the override",
             PlacementError::TargetPath { .. } => {
                 "set the value by hand in the ConfigMap or Secret of that entry, and keep it out of spec.values"
@@ -388,12 +387,14 @@ impl From<PlacementError> for CommandError {
             PlacementError::NotRead { .. } => {
                 "check the kubeconfig context, or omit --file, --chart and --values-file to edit the detected source"
             }
-            PlacementError::Ambiguous { .. } => "choose this cluster's source with --file or --values-file",
+            PlacementError::UnknownSource(_) => {
+                "name this cluster's source with --file, --values-file or --environment"
+            }
             PlacementError::Unconfirmed { .. } => {
                 "name this environment's overlay with --file, or its last values file with --values-file"
             }
             PlacementError::OtherEnvironment { .. } => {
-                "check the kubeconfig context, and the flags or the entry in .kapr.yaml; if git is ahead, deploy it first"
+                "check the kubeconfig context; if this cluster does deploy that source, pass --force"
             }
             PlacementError::UnknownEnvironment { .. } => "pass one of these with --environment",
             PlacementError::UnknownValuesPathContainer { .. } => {

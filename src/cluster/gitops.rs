@@ -1,7 +1,6 @@
 //! Best-effort reads that locate a workload's source: Argo CD and Flux objects, Helm's release Secret, and the cluster
 //! ID. A missing permission or kind is not an error, because the repository usually has the same information.
 
-use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::sync::Arc;
 
@@ -25,9 +24,6 @@ const MAX_RELEASE_BYTES: u64 = 64 << 20;
 /// A release Secret may have a megabyte.
 const RELEASES_PER_PAGE: u32 = 50;
 const OWNERS_PER_PAGE: u32 = 100;
-
-/// How far back a hotfix is recognized. Helm keeps ten revisions by default.
-const EARLIER_REVISIONS: usize = 9;
 
 /// The objects of a kind in all namespaces, with only their `spec`. None if they cannot be listed.
 pub(crate) async fn list_specs(connection: &Connection, [group, version, kind]: [&str; 3]) -> Vec<Value> {
@@ -86,56 +82,8 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
         "manifest": release["manifest"],
     });
 
-    let mut revision = revision_of(&release["config"], &release["version"], &release["info"]);
-    revision["chart"] = chart;
-    revision["installedAt"] = release["info"]["first_deployed"].clone();
-    revision["installed"] = installed;
-    Some(revision)
-}
-
-/// What kapr keeps of each revision. Helm records a rollback only in the description.
-fn revision_of(config: &Value, number: &Value, info: &Value) -> Value {
-    let is_rollback = info["description"].as_str().is_some_and(|text| text.starts_with("Rollback to "));
-    json!({"config": config, "revision": number, "deployedAt": info["last_deployed"], "isRollback": is_rollback})
-}
-
-/// The last revisions before this one, newest first, as far as Helm has kept them. Their values may contain secrets.
-pub(crate) async fn earlier_revisions(
-    connection: &Connection,
-    namespace: &str,
-    name: &str,
-    revision: u64,
-) -> Vec<Value> {
-    #[derive(serde::Deserialize, Default)]
-    #[serde(default)]
-    struct Release {
-        config: Value,
-        info: Value,
-        version: u64,
-    }
-
-    let revisions = (1..revision).rev().take(EARLIER_REVISIONS).map(|number| number.to_string()).collect::<Vec<_>>();
-    if revisions.is_empty() {
-        return Vec::new();
-    }
-    let earlier = ListParams::default().labels(&format!("owner=helm,name={name},version in ({})", revisions.join(",")));
-    let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&earlier).await;
-
-    let mut releases = secrets.into_iter().flatten().filter_map(decode::<Release>).collect::<Vec<_>>();
-    releases.sort_by_key(|release| release.version);
-    releases.iter().rev().map(|release| revision_of(&release.config, &release.version.into(), &release.info)).collect()
-}
-
-/// The names of the releases in the cluster, or else in the command's namespace. Only metadata is read.
-pub(crate) async fn release_names(connection: &Connection) -> BTreeSet<String> {
-    let client = &connection.read;
-    let deployed = ListParams::default().labels("owner=helm,status=deployed");
-    for api in [Api::<Secret>::all(client.clone()), Api::namespaced(client.clone(), &connection.namespace)] {
-        if let Ok(secrets) = api.list_metadata(&deployed).await {
-            return secrets.items.into_iter().filter_map(|secret| secret.metadata.labels?.remove("name")).collect();
-        }
-    }
-    BTreeSet::new()
+    let deployed_at = &release["info"]["last_deployed"];
+    Some(json!({"config": release["config"], "deployedAt": deployed_at, "chart": chart, "installed": installed}))
 }
 
 #[derive(Clone, Default)]
@@ -239,5 +187,9 @@ fn decode<T: serde::de::DeserializeOwned>(secret: Secret) -> Option<T> {
 
 /// The UID of the `kube-system` namespace, which is the conventional ID of a cluster.
 pub(crate) async fn cluster_id(connection: &Connection) -> Option<String> {
-    Api::<Namespace>::all(connection.read.clone()).get_opt("kube-system").await.ok()??.metadata.uid
+    namespace_uid(connection, "kube-system").await
+}
+
+pub(crate) async fn namespace_uid(connection: &Connection, name: &str) -> Option<String> {
+    Api::<Namespace>::all(connection.read.clone()).get_opt(name).await.ok()??.metadata.uid
 }

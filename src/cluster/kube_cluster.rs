@@ -7,7 +7,6 @@
 //! node, if a quota is full, and if the user lacks permission. A run reacts differently to each of the three.
 
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -78,7 +77,6 @@ pub struct KubeCluster {
     preemptions: Arc<OnceLock<Reflector<Event>>>,
     services: Arc<TtlCache<(), Arc<[ServiceInfo]>>>,
     prometheus_hint: Arc<tokio::sync::OnceCell<Option<String>>>,
-    release_names: Arc<tokio::sync::OnceCell<BTreeSet<String>>>,
     /// By namespace, for a fleet.
     usage: Arc<TtlCache<(String, std::time::Duration), SharedUsage>>,
     /// Informers by namespace.
@@ -110,7 +108,6 @@ impl KubeCluster {
             preemptions: Arc::default(),
             services: Arc::default(),
             prometheus_hint: Arc::default(),
-            release_names: Arc::default(),
             usage: Arc::default(),
             informers: Arc::default(),
             generations: Arc::default(),
@@ -127,11 +124,6 @@ impl KubeCluster {
     /// Cached for the same reason.
     pub(crate) async fn prometheus_hint(&self, connection: &Connection) -> Option<String> {
         self.prometheus_hint.get_or_init(|| Box::pin(provider::prometheus_hint(connection))).await.clone()
-    }
-
-    /// Those of Helm, read once.
-    pub(crate) async fn release_names(&self, connection: &Connection) -> BTreeSet<String> {
-        self.release_names.get_or_init(|| Box::pin(super::gitops::release_names(connection))).await.clone()
     }
 
     /// Enables shared informers for nodes and preemption events, for a fleet.

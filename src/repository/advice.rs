@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::config::{CONFIG_FILE, OverlayEntry, ReleaseEntry, RepositoryConfig};
+use super::config::{CONFIG_FILE, RepositoryConfig};
 use super::discovery::subject::Subject;
 use super::edit::owner_patches::missing_setup;
 use super::error::{Absence, PlacementError};
@@ -11,7 +11,8 @@ use super::files::Snapshot;
 use super::identify::question::Question;
 use super::identify::{Scope, Sought, identify, question::helmfile_values_files, question::question_after};
 use super::live::LiveSource;
-use super::saved::{is_cluster, is_release, named_source, release_identity, unusable_entry};
+use super::saved::{is_release, named_source, overlay_entry, release_identity, unusable_entry};
+use super::site::{Site, Sited};
 use super::{Naming, Placement, PlacementOptions, Repository, json};
 
 use super::edit::templates::ignores_values;
@@ -28,7 +29,7 @@ const TEMPLATE_SETUP: &str = "in the chart's template, replace the block with `r
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Advice {
-    /// Set if the source is not known.
+    /// Set if there is no candidate, or its edit needs a declaration.
     pub question: Option<Question>,
     /// The change of the repository that would give this environment a place for its values.
     pub setup: Option<String>,
@@ -81,9 +82,12 @@ impl Repository {
         let shared_with = shared_edit.as_ref().map(Placement::also_changes);
         let lowers_others = shared_edit
             .is_some_and(|edit| !edit.shared_with.is_empty() && !lowered(desired, [&edit.current]).is_empty());
-        let release_files = helmfile_values_files(sought, snapshot, naming, error);
-        let unmatched_entries =
-            question.as_ref().map_or_default(|question| unmatched_entries(subject, snapshot, question));
+        let release_files = helmfile_values_files(sought, snapshot, naming);
+        let unmatched_entries = if question.is_some() || matches!(error, PlacementError::UnknownSource(_)) {
+            unmatched_entries(subject, snapshot)
+        } else {
+            Vec::new()
+        };
         Advice { question, setup, shared_with, lowers_others, release_files, unmatched_entries }
     }
 }
@@ -110,7 +114,7 @@ pub(super) fn unless_hard_coded(sought: Sought<'_>, snapshot: Snapshot<'_>, erro
     let Sought { subject, desired, .. } = sought;
     let is_about_values = matches!(
         error,
-        PlacementError::SplitValues { .. } | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
+        PlacementError::UnknownSource(_) | PlacementError::Absent { cause: Absence::OtherValues { .. }, .. }
     );
     let (Some(release), Some(container), true) = (&subject.live.release, desired.keys().next(), is_about_values) else {
         return error;
@@ -124,55 +128,40 @@ pub(super) fn unless_hard_coded(sought: Sought<'_>, snapshot: Snapshot<'_>, erro
     PlacementError::NoEffect { container: container.clone(), origin, is_hard_coded: true }
 }
 
-fn unmatched_entries(subject: Subject<'_>, snapshot: Snapshot<'_>, question: &Question) -> Vec<String> {
+fn unmatched_entries(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Vec<String> {
     let config = RepositoryConfig::of(snapshot).unwrap_or_default();
-    let reasons: BTreeSet<String> = match question {
-        Question::Release { charts, .. } => {
-            config.releases.iter().filter_map(|entry| why_release_is_unmatched(subject, entry, charts)).collect()
+    let own_release = release_identity(subject, None);
+    let mut reasons = BTreeSet::new();
+
+    for entry in config.releases.iter().filter_map(|entry| entry.expanded_for(subject)) {
+        let meaning = format!("release {}", entry.qualified_name());
+        if is_release(subject, &entry) {
+            reasons.extend(why_not_here(subject, &entry.site(), &meaning));
+        } else if entry.name == own_release.name && entry.site().is_here(subject.live) {
+            let own = own_release.qualified_name();
+            reasons.insert(format!(
+                "the entry for {meaning} in {CONFIG_FILE} does not apply, because this release is {own}"
+            ));
         }
-        Question::Environment { .. } => {
-            let entries = config.helmfiles.iter().filter(|entry| !is_cluster(subject, entry.cluster.as_ref()));
-            entries.map(|entry| of_other_cluster(subject, &format!("environment {}", entry.environment))).collect()
-        }
-        Question::File { .. } | Question::BehindPlugin { .. } => {
-            config.overlays.iter().filter_map(|entry| why_overlay_is_unmatched(subject, entry)).collect()
-        }
-    };
+    }
+    for entry in config.helmfiles.iter().filter(|_| !subject.helmfile_releases().is_empty()) {
+        reasons.extend(why_not_here(subject, &entry.site(), &format!("environment {}", entry.environment)));
+    }
+    for entry in config.overlays.iter().filter(|entry| entry.namespace == subject.workload.namespace) {
+        reasons.extend(why_not_here(subject, &entry.site(), &entry.path));
+    }
+
+    reasons.extend(overlay_entry(subject, &config).map(|entry| unusable_entry(&entry.path, subject.workload)));
     reasons.into_iter().take(MAX_ENTRIES).collect()
 }
 
-fn why_release_is_unmatched(subject: Subject<'_>, entry: &ReleaseEntry, charts: &[String]) -> Option<String> {
-    let meaning = format!("release {}", entry.qualified_name());
-    let is_here = is_cluster(subject, entry.cluster.as_ref());
-    if is_release(subject, entry) {
-        return (!is_here).then(|| of_other_cluster(subject, &meaning));
-    }
-
-    let own = release_identity(subject, None);
-    let is_installed = entry.name != own.name && subject.live.release_names.contains(&entry.name);
-    let may_be_meant = entry.name == own.name || entry.chart.as_ref().is_none_or(|chart| charts.contains(chart));
-    (is_here && may_be_meant && !is_installed).then(|| {
-        format!(
-            "the entry for {meaning} in {CONFIG_FILE} does not apply, because this release is {}",
-            own.qualified_name()
-        )
-    })
-}
-
-fn why_overlay_is_unmatched(subject: Subject<'_>, entry: &OverlayEntry) -> Option<String> {
-    if entry.namespace != subject.workload.namespace {
-        return None;
-    }
-    if !is_cluster(subject, entry.cluster.as_ref()) {
-        return Some(of_other_cluster(subject, &entry.path));
-    }
-
-    let is_own = entry.workload == subject.workload.to_string();
-    is_own.then(|| unusable_entry(&entry.path, subject.workload))
-}
-
-fn of_other_cluster(subject: Subject<'_>, meaning: &str) -> String {
-    format!("the entry for {meaning} in {CONFIG_FILE} is for another cluster than this one ({})", subject.live.cluster)
+fn why_not_here(subject: Subject<'_>, site: &Site, meaning: &str) -> Option<String> {
+    let reason = if site.is_elsewhere(subject.live) {
+        "is for another cluster than this one"
+    } else {
+        "names its cluster by a UID that you may not read"
+    };
+    (!site.is_here(subject.live)).then(|| format!("the entry for {meaning} in {CONFIG_FILE} {reason}"))
 }
 
 fn shell_word(path: &str) -> Cow<'_, str> {

@@ -1,8 +1,7 @@
 //! `.kapr.yaml` at the root of a repository, where `commit` saves the flags that name a source, for later runs.
 //!
-//! An entry of `.kapr.yaml` identifies its cluster by the UID of `kube-system`, or by that of the workload if
-//! `kube-system` is not readable. An older entry without a cluster is used only if the cluster does not point
-//! elsewhere.
+//! An entry identifies its cluster by the UID of `kube-system`, and by those of its namespaces for a user who may read only
+//! these. Either may match. If neither is readable, the workload's UID stands in for that of `kube-system`.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +10,15 @@ use serde_json::json;
 
 use super::error::PlacementError;
 use super::files::{Snapshot, join};
+use super::identify::answer::NAME;
 use super::json::{items, key};
 use super::live::LiveSource;
+use super::site::Sited as _;
 use crate::core::base::quote::quote;
 use crate::core::model::workload::WorkloadRef;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::{self, Segment};
+use crate::manifest::tree;
 use crate::source::diagnostic::InputError;
 use crate::source::invisible::has_cr_only_line_ends;
 use crate::source::text::documents;
@@ -40,15 +42,17 @@ pub(crate) struct RepositoryConfig {
 }
 
 /// The chart and the values files of a release in one cluster. Paths are relative to the root of the repository.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ReleaseEntry {
-    /// That of the Helm release, or of the Argo CD Application.
+    /// That of the Helm release, or of the Argo CD Application. `{name}` stands for any in the namespace.
     pub name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
+    pub namespace_uids: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chart: Option<String>,
     /// Lowest precedence first.
@@ -57,7 +61,7 @@ pub(crate) struct ReleaseEntry {
 }
 
 /// The environment in which the helmfiles deploy to one cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HelmfileEntry {
     pub environment: String,
@@ -65,35 +69,39 @@ pub(crate) struct HelmfileEntry {
     pub namespace: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
+    pub namespace_uids: Vec<String>,
 }
 
 /// What `--file` has chosen for a workload in one cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct OverlayEntry {
     pub namespace: String,
-    /// Such as `deployment/web`.
-    pub workload: String,
+    /// Such as `deployment/web`. An entry without one is for any workload of the namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
+    pub namespace_uids: Vec<String>,
     /// Relative to the root of the repository.
     pub path: String,
 }
 
 impl OverlayEntry {
-    pub(crate) fn is_for_same_workload(&self, other: &Self) -> bool {
-        self.namespace == other.namespace && self.workload == other.workload && self.cluster == other.cluster
-    }
-
-    /// The path as `--file` gives it.
-    pub(crate) fn file(&self) -> String {
-        if self.path == "." { String::new() } else { self.path.clone() }
+    fn is_for_same_workload(&self, other: &Self) -> bool {
+        self.namespace == other.namespace && self.workload == other.workload && self.site() == other.site()
     }
 }
 
 impl ReleaseEntry {
-    pub(crate) fn is_for_same_release(&self, other: &Self) -> bool {
-        self.name == other.name && self.namespace == other.namespace && self.cluster == other.cluster
+    fn is_for_same_release(&self, other: &Self) -> bool {
+        self.name == other.name && self.namespace == other.namespace && self.site() == other.site()
+    }
+
+    pub(crate) fn is_pattern(&self) -> bool {
+        self.name == NAME
     }
 
     pub(crate) fn qualified_name(&self) -> String {
@@ -109,6 +117,9 @@ impl ReleaseEntry {
     fn validate(&mut self, text: &str) -> Result<(), InputError> {
         if self.chart.is_none() && self.values_files.is_empty() {
             return Err(error_at(text, &self.name, "a release needs a chart or valuesFiles"));
+        }
+        if self.is_pattern() && self.namespace.is_none() {
+            return Err(error_at(text, &self.name, "a pattern needs a namespace"));
         }
         self.chart.iter_mut().chain(&mut self.values_files).try_for_each(|path| normalize_path(path, text))
     }
@@ -152,6 +163,8 @@ pub(crate) struct ChartEntry {
     /// The UID of the `kube-system` namespace or, if that is not readable, of the workload. Older entries have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
+    pub namespace_uids: Vec<String>,
     /// The Argo CD or Flux owner, such as `Application web-prod`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
@@ -164,7 +177,9 @@ pub(crate) struct ChartEntry {
 
 impl RepositoryConfig {
     pub(super) fn of(snapshot: Snapshot<'_>) -> Result<Self, PlacementError> {
-        Self::read(&snapshot.masked_text(CONFIG_FILE)).map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))
+        let text = snapshot.masked_text(CONFIG_FILE);
+        let read = || Self::read(&text).map_err(|error| PlacementError::uneditable(error, CONFIG_FILE));
+        snapshot.files.configs.get_or_compute(text.to_string(), read)
     }
 
     pub(crate) fn read(text: &str) -> Result<Self, InputError> {
@@ -176,7 +191,8 @@ impl RepositoryConfig {
         for index in 0..config.releases.len() {
             config.releases[index].validate(&text)?;
             let entry = &config.releases[index];
-            if config.releases[..index].iter().any(|earlier| earlier.is_for_same_release(entry)) {
+            if !entry.is_pattern() && config.releases[..index].iter().any(|earlier| earlier.is_for_same_release(entry))
+            {
                 return Err(error_at(
                     &text,
                     &entry.name,
@@ -187,37 +203,33 @@ impl RepositoryConfig {
         for index in 0..config.overlays.len() {
             normalize_path(&mut config.overlays[index].path, &text)?;
             let entry = &config.overlays[index];
-            if config.overlays[..index].iter().any(|earlier| earlier.is_for_same_workload(entry)) {
-                return Err(error_at(
-                    &text,
-                    &entry.workload,
-                    "this workload is listed twice; give each entry its cluster",
-                ));
+            if let Some(workload) = &entry.workload
+                && config.overlays[..index].iter().any(|earlier| earlier.is_for_same_workload(entry))
+            {
+                return Err(error_at(&text, workload, "this workload is listed twice; give each entry its cluster"));
             }
         }
         Ok(config)
     }
 
-    /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
-    pub(crate) fn find_entry(&self, key: &ChartEntry) -> Option<&ChartEntry> {
-        let exact = self.charts.iter().find(|chart| chart.id() == key.id());
-        exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
+    /// The entry for the workload in its environment, or else one for the workload without an environment.
+    pub(crate) fn chart_entry(&self, workload: &WorkloadRef, live: &LiveSource) -> Option<&ChartEntry> {
+        let owner = live.owner().map(|owner| owner.to_string());
+        let name = workload.to_string();
+        let mut own =
+            self.charts.iter().filter(|entry| entry.namespace == workload.namespace && entry.workload == name);
+
+        let exact =
+            own.clone().find(|entry| entry.owner == owner && entry.site().is_scoped() && entry.site().is_here(live));
+        exact.or_else(|| own.find(|entry| entry.owner.is_none() && !entry.site().is_scoped()))
     }
 
-    /// Adds or replaces an entry. It also replaces an entry without an environment that has the same values file.
-    pub(crate) fn set_entry(&mut self, chart: ChartEntry) {
-        let is_superseded =
-            |known: &ChartEntry| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
-        self.charts.retain(|known| known.id() != chart.id() && !is_superseded(known));
-        self.charts.push(chart);
-    }
-
-    /// The text of the file, which was `text` for the `earlier` entries. It keeps its comments if entries were only added.
+    /// The text of the file, which was `text` for the `earlier` entries. It keeps the comments around those that stay.
     /// It fails if the result could not be read, because that would block every workload.
     pub(crate) fn to_text(&self, earlier: &Self, text: &str, layout: Layout) -> Result<String, InputError> {
         let header = if self.overlays.is_empty() { HEADER } else { HEADER_WITH_OVERLAYS };
         let text = self
-            .appended_to(earlier, text, layout)
+            .edited_from(earlier, text, layout)
             .unwrap_or_else(|| header.replace('\n', layout.newline) + &layout.block(&json!(self), 0) + layout.newline);
 
         match Self::read(&text) {
@@ -226,39 +238,32 @@ impl RepositoryConfig {
         }
     }
 
-    fn appended_to(&self, earlier: &Self, text: &str, layout: Layout) -> Option<String> {
-        let earlier = json!(earlier);
+    /// New entries must come last.
+    fn edited_from(&self, earlier: &Self, text: &str, layout: Layout) -> Option<String> {
+        let [earlier, now] = [json!(earlier), json!(self)];
         let mut text = Some(text.to_owned()).filter(|text| !text.is_empty())?;
-        for (list, entries) in json!(self).as_object()? {
-            let added = items(entries).strip_prefix(items(&earlier[list]))?;
+        for (list, entries) in now.as_object()? {
+            let known = items(&earlier[list]);
+            let added = items(entries).iter().filter(|entry| !known.contains(entry)).cloned().collect::<Vec<_>>();
             if !added.is_empty() {
-                text = path::append(&text, &[Segment::Document(0), key(list)], added, layout).ok()?;
+                text = path::append(&text, &[Segment::Document(0), key(list)], &added, layout).ok()?;
+            }
+            for index in (0..known.len()).rev().filter(|index| !items(entries).contains(&known[*index])) {
+                text = without_entry(&text, list, index)?;
             }
         }
         (Self::read(&text).ok()? == *self).then_some(text)
     }
 }
 
-impl ChartEntry {
-    /// An entry that only identifies a live workload.
-    pub(crate) fn key(workload: &WorkloadRef, live: &LiveSource) -> Self {
-        Self {
-            namespace: workload.namespace.clone(),
-            workload: workload.to_string(),
-            cluster: Some(live.cluster.clone()),
-            owner: live.owner().map(|owner| owner.to_string()),
-            ..Self::default()
-        }
-    }
+/// Removes the lines of an entry.
+fn without_entry(text: &str, list: &str, index: usize) -> Option<String> {
+    let documents = tree::parse(text).ok()?;
+    let entry = documents.first()?.root.get(list)?.items().get(index)?;
 
-    fn id(&self) -> (&str, &str, Option<&str>, Option<&str>) {
-        (&self.namespace, &self.workload, self.cluster.as_deref(), self.owner.as_deref())
-    }
-
-    /// Whether this entry is for the workload of `key` and names no environment.
-    fn is_unscoped_entry_for(&self, key: &Self) -> bool {
-        self.id() == (&key.namespace, &key.workload, None, None)
-    }
+    let start = text[..entry.bytes.start].rfind('\n').map_or(0, |at| at + 1);
+    let (_, rest) = text[entry.end()?..].split_once('\n').unwrap_or_default();
+    Some([&text[..start], rest].concat())
 }
 
 #[cfg(test)]
@@ -311,12 +316,29 @@ mod tests {
     #[test]
     fn a_new_entry_keeps_the_comments() {
         let earlier = RepositoryConfig::read(TEXT).unwrap();
-        let entry = HelmfileEntry { environment: "prod".to_owned(), namespace: None, cluster: None };
+        let entry = HelmfileEntry {
+            environment: "prod".to_owned(),
+            namespace: None,
+            cluster: None,
+            namespace_uids: Vec::new(),
+        };
         let config = RepositoryConfig { helmfiles: vec![entry], ..earlier.clone() };
         assert_eq!(
             config.to_text(&earlier, TEXT, Layout::default()).unwrap(),
             format!("{TEXT}helmfiles:\n- environment: prod\n")
         );
+    }
+
+    #[test]
+    fn a_replaced_entry_keeps_the_other_comments() {
+        let text = "helmfiles:\n# Old.\n- environment: old\n  cluster: a\n# Test.\n- {environment: test}\n";
+        let earlier = RepositoryConfig::read(text).unwrap();
+        let mut config = earlier.clone();
+        config.helmfiles.rotate_left(1);
+        config.helmfiles[1].environment = "new".to_owned();
+
+        let want = "helmfiles:\n# Old.\n# Test.\n- {environment: test}\n- environment: new\n  cluster: a\n";
+        assert_eq!(config.to_text(&earlier, text, Layout::default()).unwrap(), want);
     }
 
     #[test]

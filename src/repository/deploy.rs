@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::doubt::Doubt;
 use super::files::{folder, is_gotmpl, is_kustomization};
-use super::identify::{Basis, Scope, Source};
+use super::identify::{Scope, Source};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -112,10 +111,8 @@ fn can_be_applied(scope: Scope<'_>, build: &Build) -> bool {
 }
 
 /// A deploy of another environment's files would replace this cluster's objects, so kapr suggests no command for it.
-fn may_be_other_environment(source: &Source) -> bool {
-    let may_be_misnamed = source.basis == Basis::Flag && source.note.is_some();
-    let has_rival = !source.doubts.only(Doubt::names_rival).is_empty();
-    may_be_misnamed || has_rival
+const fn may_be_other_environment(source: &Source) -> bool {
+    source.naming.assumed.is_some()
 }
 
 /// The longest health check of the Flux Kustomizations whose declaration is among the `changed` files. Flux may sync the

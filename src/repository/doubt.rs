@@ -7,7 +7,6 @@ use super::CONFIG_FILE;
 use super::consumers::Consumer;
 use super::error::PlacementError;
 use super::identify::Basis;
-use super::revisions::coverage::MissingHistory;
 use crate::core::model::workload::WorkloadRef;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,13 +30,6 @@ pub(crate) enum Doubt {
     InstalledValuesUnreadable,
     /// The same, and the chart's files do not give the live resources.
     UnreadableValuesSetResources,
-    /// The base of the overlay may have been applied directly.
-    CloserToBase {
-        base: String,
-    },
-    BaseFitsToo {
-        base: String,
-    },
     /// That file would override the edit.
     ResourcesFromOtherFile {
         other: String,
@@ -50,64 +42,10 @@ pub(crate) enum Doubt {
     MayBeItsSource {
         file: String,
     },
-    ValuesDiffer {
-        files: String,
-    },
     ResourcesDiffer {
         file: String,
     },
-    /// The installed release also has values from `other`.
-    OtherLayer {
-        file: String,
-        other: String,
-    },
-    /// The installed release has no values at all.
-    FoundOnlyByName {
-        file: String,
-    },
-    /// The source never had the deployed sizes, and `other` has or had them.
-    SizesOfOtherSource {
-        other: String,
-    },
-    /// `other` had the values of that revision of the release, which may have kept them since.
-    RevisionOfOtherSource {
-        other: String,
-        revision: u64,
-    },
-    /// `other` has rendered the pod template of that revision of the workload, and the source has not.
-    TemplateOfOtherSource {
-        other: String,
-        revision: u64,
-    },
-    /// `other` fits the workload as it was deployed, or may do so.
-    ChangedByHand {
-        other: String,
-    },
-    /// `other` has live values that the source contradicts.
-    OtherFitsBetter {
-        other: String,
-    },
-    /// `.kapr.yaml` names `other` for another workload of the namespace, and it has this one too.
-    DeclaredForNeighbor {
-        other: String,
-    },
-    /// The checkout lacks `other`, which fits the workload better.
-    OnlyOnDefaultBranch {
-        other: String,
-    },
-    /// Another source may have the live values in a commit that the clone lacks.
-    MissingHistory(MissingHistory),
-    PodLabelsDiffer {
-        origin: String,
-    },
-    DeclarationDiffers {
-        fields: String,
-    },
     EntryWithoutCluster,
-    /// A helmfile's release reads the same values.
-    OtherHelmfileEnvironment {
-        release: String,
-    },
     UnknownHelmfileTarget {
         field: &'static str,
         root: String,
@@ -154,19 +92,7 @@ impl Doubt {
             | Self::OwnerSourceNotFound { .. }
             | Self::OtherRepository { .. }
             | Self::InstalledValuesUnreadable
-            | Self::FoundOnlyByName { .. }
-            | Self::SizesOfOtherSource { .. }
-            | Self::RevisionOfOtherSource { .. }
-            | Self::TemplateOfOtherSource { .. }
-            | Self::ChangedByHand { .. }
-            | Self::OtherFitsBetter { .. }
-            | Self::DeclaredForNeighbor { .. }
-            | Self::OnlyOnDefaultBranch { .. }
-            | Self::MissingHistory(_)
-            | Self::PodLabelsDiffer { .. }
-            | Self::DeclarationDiffers { .. }
             | Self::EntryWithoutCluster
-            | Self::OtherHelmfileEnvironment { .. }
             | Self::UnknownHelmfileTarget { .. }
             | Self::UnreadInput { .. }
             | Self::UnreadableOwner { .. }
@@ -176,12 +102,9 @@ impl Doubt {
             | Self::MayReadFile { .. }
             | Self::OptionalTargetPath
             | Self::EnvironmentNotRendered { .. } => true,
-            Self::PluginChangesResources { .. }
-            | Self::UnreadableValuesSetResources
-            | Self::CloserToBase { .. }
-            | Self::BaseFitsToo { .. }
-            | Self::ValuesDiffer { .. }
-            | Self::OtherLayer { .. } => matches!(basis, Basis::Declaration | Basis::Flag),
+            Self::PluginChangesResources { .. } | Self::UnreadableValuesSetResources => {
+                matches!(basis, Basis::Declaration | Basis::Flag)
+            }
             // `--file` does not say which values files the release has.
             Self::ResourcesDiffer { .. } => matches!(basis, Basis::Declaration),
             Self::ResourcesFromOtherFile { .. }
@@ -192,31 +115,11 @@ impl Doubt {
         if is_accepted { Weight::Unverified } else { Weight::Refuse }
     }
 
-    /// Whether another file or helmfile environment may be the source, so that a declaration ends the doubt.
-    pub(crate) const fn is_about_rival(&self) -> bool {
-        self.names_rival() || matches!(self, Self::MissingHistory(_))
-    }
-
-    /// Whether kapr has seen something that speaks for another source.
-    pub(crate) const fn names_rival(&self) -> bool {
-        matches!(
-            self,
-            Self::SizesOfOtherSource { .. }
-                | Self::RevisionOfOtherSource { .. }
-                | Self::TemplateOfOtherSource { .. }
-                | Self::ChangedByHand { .. }
-                | Self::OtherFitsBetter { .. }
-                | Self::DeclaredForNeighbor { .. }
-                | Self::OnlyOnDefaultBranch { .. }
-        )
-    }
-
     pub(crate) const fn is_about_rendering(&self) -> bool {
         matches!(self, Self::NotRendered { .. })
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "one sentence for each doubt")]
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -234,8 +137,6 @@ impl fmt::Display for Doubt {
             Self::InstalledValuesUnreadable | Self::UnreadableValuesSetResources => {
                 f.write_str("the values that the chart was installed with are not readable")
             }
-            Self::CloserToBase { base } => write!(f, "the live workload is closer to {base}"),
-            Self::BaseFitsToo { base } => write!(f, "{base}, on which it builds, fits the live workload too"),
             Self::ResourcesFromOtherFile { other } => write!(f, "the installed release has the resources from {other}"),
             Self::EntryChangesResources => {
                 write!(f, "the branch changes its entry in {CONFIG_FILE}, and with that its resources")
@@ -249,48 +150,8 @@ impl fmt::Display for Doubt {
                     "the branch changes resources in {file}, which may be its source, and its owner cannot be read"
                 )
             }
-            Self::ValuesDiffer { files } => write!(f, "the values of the installed release differ from {files}"),
             Self::ResourcesDiffer { file } => write!(f, "the resources of the installed release differ from {file}"),
-            Self::OtherLayer { file, other } => {
-                write!(f, "the installed release also has values from {other}, so {file} may be shared")
-            }
-            Self::FoundOnlyByName { file } => write!(f, "the installed release has none of the values of {file}"),
-            Self::SizesOfOtherSource { other } => {
-                write!(
-                    f,
-                    "only {other} has matched the deployed replicas or resources, so it may be this cluster's source"
-                )
-            }
-            Self::RevisionOfOtherSource { other, revision } => {
-                write!(f, "{other} has matched revision {revision} of the release, so it may be this cluster's source")
-            }
-            Self::TemplateOfOtherSource { other, revision } => {
-                write!(f, "{other} has matched revision {revision} of the workload, so it may be this cluster's source")
-            }
-            Self::ChangedByHand { other } => {
-                write!(f, "only a change since the last deploy rules out {other}, so it may be this cluster's source")
-            }
-            Self::OtherFitsBetter { other } => {
-                write!(f, "{other} fits the live workload better, so it may be this cluster's source")
-            }
-            Self::DeclaredForNeighbor { other } => write!(
-                f,
-                "{CONFIG_FILE} names {other} for this namespace, but another source fits better; choose with --file"
-            ),
-            Self::OnlyOnDefaultBranch { other } => {
-                write!(f, "{other} fits better, but only the default branch has it; update this checkout")
-            }
-            Self::MissingHistory(missing) => missing.fmt(f),
-            Self::PodLabelsDiffer { origin } => {
-                write!(f, "{origin} renders pod labels that the live workload does not have")
-            }
-            Self::DeclarationDiffers { fields } => {
-                write!(f, "the cluster differs from the declared source in {fields}")
-            }
             Self::EntryWithoutCluster => write!(f, "the entry in {CONFIG_FILE} names no cluster"),
-            Self::OtherHelmfileEnvironment { release } => {
-                write!(f, "{release} does not match the cluster, so it may be another environment")
-            }
             Self::UnknownHelmfileTarget { field, root } => {
                 write!(f, "kapr cannot read the release's {field} from {root}, so it may have several targets")
             }
@@ -390,7 +251,7 @@ mod tests {
     use crate::core::model::workload::WorkloadKind;
 
     /// The columns of the table.
-    const BASES: [Basis; 4] = [Basis::Owner, Basis::Declaration, Basis::Flag, Basis::Guess];
+    const BASES: [Basis; 4] = [Basis::Owner, Basis::Declaration, Basis::Flag, Basis::OnlyCandidate];
     const NEVER: [Weight; 4] = [Unverified; 4];
     const UNLESS_NAMED: [Weight; 4] = [Refuse, Unverified, Unverified, Refuse];
     const ALWAYS: [Weight; 4] = [Refuse; 4];
@@ -405,19 +266,7 @@ mod tests {
     #[case(Doubt::OwnerSourceNotFound { owner: x() }, NEVER)]
     #[case(Doubt::OtherRepository { repository: x() }, NEVER)]
     #[case(Doubt::InstalledValuesUnreadable, NEVER)]
-    #[case(Doubt::FoundOnlyByName { file: x() }, NEVER)]
-    #[case(Doubt::SizesOfOtherSource { other: x() }, NEVER)]
-    #[case(Doubt::RevisionOfOtherSource { other: x(), revision: 1 }, NEVER)]
-    #[case(Doubt::TemplateOfOtherSource { other: x(), revision: 1 }, NEVER)]
-    #[case(Doubt::ChangedByHand { other: x() }, NEVER)]
-    #[case(Doubt::OtherFitsBetter { other: x() }, NEVER)]
-    #[case(Doubt::DeclaredForNeighbor { other: x() }, NEVER)]
-    #[case(Doubt::OnlyOnDefaultBranch { other: x() }, NEVER)]
-    #[case(Doubt::MissingHistory(MissingHistory::OldCommits), NEVER)]
-    #[case(Doubt::PodLabelsDiffer { origin: x() }, NEVER)]
-    #[case(Doubt::DeclarationDiffers { fields: x() }, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]
-    #[case(Doubt::OtherHelmfileEnvironment { release: x() }, NEVER)]
     #[case(Doubt::UnknownHelmfileTarget { field: "x", root: x() }, NEVER)]
     #[case(Doubt::UnreadInput { note: x() }, NEVER)]
     #[case(Doubt::UnreadableOwner { owner: x() }, NEVER)]
@@ -429,10 +278,6 @@ mod tests {
     #[case(Doubt::MayReadFile { release: x(), file: x() }, NEVER)]
     #[case(Doubt::PluginChangesResources { path: x() }, UNLESS_NAMED)]
     #[case(Doubt::UnreadableValuesSetResources, UNLESS_NAMED)]
-    #[case(Doubt::CloserToBase { base: x() }, UNLESS_NAMED)]
-    #[case(Doubt::BaseFitsToo { base: x() }, UNLESS_NAMED)]
-    #[case(Doubt::ValuesDiffer { files: x() }, UNLESS_NAMED)]
-    #[case(Doubt::OtherLayer { file: x(), other: x() }, UNLESS_NAMED)]
     #[case(Doubt::ResourcesDiffer { file: x() }, [Refuse, Unverified, Refuse, Refuse])]
     #[case(Doubt::ResourcesFromOtherFile { other: x() }, ALWAYS)]
     #[case(Doubt::EntryChangesResources, ALWAYS)]
@@ -446,12 +291,12 @@ mod tests {
     fn a_refusal_shows_every_doubt() {
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
         let doubts =
-            Doubts::default().with([Doubt::OwnerSourceNotFound { owner: x() }, Doubt::CloserToBase { base: x() }]);
+            Doubts::default().with([Doubt::OwnerSourceNotFound { owner: x() }, Doubt::ResourcesDiffer { file: x() }]);
 
-        assert_eq!(doubts.check(Basis::Flag, &workload, "prod"), Ok(()));
+        assert_eq!(doubts.check(Basis::Declaration, &workload, "prod"), Ok(()));
         assert_eq!(
-            doubts.check(Basis::Guess, &workload, "prod").unwrap_err().to_string(),
-            "cannot confirm that prod is the source of deployment/web: the live workload is closer to x; the source of x was not found"
+            doubts.check(Basis::OnlyCandidate, &workload, "prod").unwrap_err().to_string(),
+            "cannot confirm that prod is the source of deployment/web: the resources of the installed release differ from x; the source of x was not found"
         );
     }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::consumers::{Consumer, Usage};
-use super::json;
+use super::{SourceQuestion, json};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -22,23 +22,16 @@ const HARD_CODED_HINT: &str =
 pub enum PlacementError {
     #[error("no tracked file produces {workload} in namespace {}: {cause}", workload.namespace)]
     Absent { workload: WorkloadRef, cause: Absence },
-    #[error("no single file has all the values of Helm release {release}; some are in {}", list(files))]
-    SplitValues { release: String, files: Vec<String> },
     #[error("cannot render {workload}: {reason}")]
     Unrenderable { workload: WorkloadRef, reason: String },
     #[error("{file} is not a source of {workload}, which comes from {origin}")]
     NotRead { workload: WorkloadRef, file: String, origin: String },
-    /// `files`: for each source that has one, a file that selects it.
-    #[error("{workload} in namespace {} matches several sources: {}", workload.namespace, list(origins))]
-    Ambiguous { workload: WorkloadRef, origins: Vec<String>, files: Vec<String> },
+    #[error("{0}")]
+    UnknownSource(Box<SourceQuestion>),
     #[error("cannot confirm that {origin} is the source of {workload}: {reason}")]
     Unconfirmed { workload: WorkloadRef, origin: String, reason: String },
-    /// `rival`: with which source the `fields` would agree, such as `with prod.yaml`.
-    #[error(
-        "{origin} is not this environment's source: the live {workload} differs in {fields}, and matches {rival}{}",
-        if *is_clone_cut_off { "; if a change waits for its deploy, run `git fetch --unshallow`" } else { "" }
-    )]
-    OtherEnvironment { workload: String, origin: String, fields: String, rival: String, is_clone_cut_off: bool },
+    #[error("{origin} may be another environment's source: the live {workload} differs in {fields}, and fits {rival}")]
+    OtherEnvironment { workload: String, origin: String, fields: String, rival: String },
     #[error("no helmfile has release {release} in environment {environment:?}; it is in {}", list(present))]
     UnknownEnvironment { release: String, environment: String, present: Vec<String> },
     #[error("--values-path: {workload} has no container {container:?}; it has {}", list(present))]
@@ -94,6 +87,8 @@ pub enum PlacementError {
 pub enum Absence {
     #[error("{origin} renders without it")]
     NotRendered { origin: String },
+    #[error("{origin} has another selector")]
+    OtherSelector { origin: String },
     #[error("nothing shows that {owner} deploys files of this repository")]
     OtherRepository { owner: String },
     #[error("its owner syncs repository {repository}; if that is a mirror of this one, add it with `git remote add`")]
@@ -171,6 +166,11 @@ impl PlacementError {
 
     pub(crate) fn in_template(error: InputError, file: &str) -> Self {
         Self::InTemplate(Box::new(error.in_source(file, "")))
+    }
+
+    /// Of two failed searches, the one that the user can answer is reported.
+    pub(super) fn question_or(self, other: Self) -> Self {
+        if matches!(self, Self::UnknownSource(_)) { self } else { other }
     }
 
     /// The container, if the source only has no place for its values.

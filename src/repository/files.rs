@@ -15,6 +15,8 @@ use super::revisions::Revisions;
 use crate::manifest::gotmpl;
 use crate::manifest::kustomization::NAMES;
 use crate::manifest::path::json_documents;
+use crate::repository::config::RepositoryConfig;
+use crate::repository::error::PlacementError;
 use crate::repository::other_manifests::OtherManifests;
 
 /// New file contents, by path. A file that becomes empty is deleted.
@@ -47,6 +49,8 @@ pub struct Files {
     /// Those of the latest edited texts, by text.
     parsed_edits: Memo<String, Arc<[Value]>>,
     pub(super) helmfiles: ReadHelmfiles,
+    /// Each version of `.kapr.yaml`, by its text.
+    pub(super) configs: Memo<String, Result<RepositoryConfig, PlacementError>>,
     creatable: Memo<String, bool>,
     pub(super) revisions: Revisions,
 }
@@ -63,7 +67,7 @@ impl Files {
 
     /// Paths, modes and links are git's. The work tree at `root` supplies the contents that it has.
     pub(crate) fn of_tree(root: &Path, tree: Tree) -> std::io::Result<Self> {
-        let revisions = Revisions::new(root, tree.commit, tree.remote);
+        let revisions = Revisions::new(root, tree.commit, tree.default_branch);
         let mut files = Self {
             root: root.to_owned(),
             revisions,

@@ -16,6 +16,8 @@ use crate::repository::other_manifests::OtherManifests;
 #[derive(Clone, Debug)]
 pub(crate) struct Git {
     pub root: PathBuf,
+    /// The paths in flags start at the directory that the user has named. This is whether that is the root.
+    pub is_opened_at_root: bool,
     pub(super) other_manifests: Arc<OtherManifests>,
     /// Used in place of the repository's own index.
     pub(super) index_file: Option<PathBuf>,
@@ -39,11 +41,12 @@ impl Git {
     pub(crate) async fn open(folder: &Path) -> Result<Self, GitError> {
         let here = Self::at(folder.to_owned());
         let root = here.query("rev-parse", &["--show-toplevel"]).await?;
-        Ok(Self::at(root.trim_end_matches(['\r', '\n']).into()))
+        let root = PathBuf::from(root.trim_end_matches(['\r', '\n']));
+        Ok(Self { is_opened_at_root: folder.canonicalize().ok() == root.canonicalize().ok(), ..Self::at(root) })
     }
 
     fn at(root: PathBuf) -> Self {
-        Self { root, other_manifests: Arc::default(), index_file: None }
+        Self { root, is_opened_at_root: true, other_manifests: Arc::default(), index_file: None }
     }
 
     /// The work tree of a submodule; `None` if it is not checked out.

@@ -13,33 +13,12 @@ pub(crate) const USUAL_DEFAULT_BRANCHES: [&str; 3] = ["main", "master", "trunk"]
 /// Besides the default branch, those from which teams start their work.
 const USUAL_START_BRANCHES: [&str; 6] = ["main", "master", "trunk", "develop", "dev", "staging"];
 
-/// The usual name of the remote from which `origin` was forked.
-pub(super) const UPSTREAM: &str = "upstream";
-
 /// A remote-tracking branch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RemoteBranch {
     pub remote: String,
     pub branch: String,
     pub commit: String,
-}
-
-/// The default branch as the clone knows it, and the remotes that may have more of it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct MainRemote {
-    pub name: String,
-    pub default_branch: Option<RemoteBranch>,
-    /// The repository of which this remote may be an outdated fork.
-    pub upstream: Option<PossibleUpstream>,
-}
-
-/// What the clone knows about the remote `upstream`, unless that has diverged from the main remote.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PossibleUpstream {
-    /// It had all commits of the main remote, or was never fetched.
-    MayBeAhead,
-    /// It lacked commits of the main remote, as a template does. So does an upstream that was fetched long ago.
-    WasBehind,
 }
 
 /// The commits that a branch has taken from another one than it is to be merged into.
@@ -204,34 +183,10 @@ impl Git {
         self.query("config", &["--get", &format!("remote.{remote}.url")]).await.ok()
     }
 
-    pub(super) async fn known_remote(&self) -> MainRemote {
-        let Ok(name) = self.main_remote(&BTreeSet::new()).await else { return MainRemote::default() };
-        let default_branch = self.remote_default(&name).await.ok().flatten();
-
-        let upstream = match &default_branch {
-            Some(own) if name != UPSTREAM => self.possible_upstream(own).await,
-            _ => None,
-        };
-        MainRemote { name, default_branch, upstream }
-    }
-
-    async fn possible_upstream(&self, own: &RemoteBranch) -> Option<PossibleUpstream> {
-        self.configured_url(UPSTREAM).await?;
-        let Some(upstream) = self.upstream_branch(&own.branch).await else { return Some(PossibleUpstream::MayBeAhead) };
-
-        match self.merge_base(&own.commit, &upstream.commit).await.ok()?? {
-            base if base == own.commit => Some(PossibleUpstream::MayBeAhead),
-            base if base == upstream.commit => Some(PossibleUpstream::WasBehind),
-            _ => None,
-        }
-    }
-
-    /// The upstream's branch of that name, or else its default branch.
-    async fn upstream_branch(&self, name: &str) -> Option<RemoteBranch> {
-        match self.remote_branch(UPSTREAM, name).await.ok()? {
-            Some(same_name) => Some(same_name),
-            None => self.remote_default(UPSTREAM).await.ok()?,
-        }
+    /// The default branch as the clone knows it.
+    pub(super) async fn known_default(&self) -> Option<RemoteBranch> {
+        let remote = self.main_remote(&BTreeSet::new()).await.ok()?;
+        self.remote_default(&remote).await.ok()?
     }
 
     pub(crate) async fn remote_branch(&self, remote: &str, branch: &str) -> Result<Option<RemoteBranch>, GitError> {

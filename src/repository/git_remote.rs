@@ -9,11 +9,11 @@ use super::git_commits::RemoteBranch;
 use crate::program;
 
 /// With these, a fetch only adds objects. Moving the remote-tracking branch would defeat `git push --force-with-lease`.
-pub(super) const ONLY_OBJECTS: [&str; 5] =
+const ONLY_OBJECTS: [&str; 5] =
     ["--refmap=", "--no-write-fetch-head", "--no-tags", "--no-recurse-submodules", "--no-auto-gc"];
 
 /// ssh asks its askpass program in place of the terminal, and that program gives no answer.
-pub(super) const WITHOUT_PROMPTS: [(&str, &str); 5] = [
+const WITHOUT_PROMPTS: [(&str, &str); 5] = [
     ("GIT_TERMINAL_PROMPT", "0"),
     ("GIT_ASKPASS", ""),
     ("GCM_INTERACTIVE", "never"),
@@ -65,6 +65,6 @@ impl Git {
 }
 
 /// The commit of a ref in the output of `git ls-remote`.
-pub(super) fn listed_commit<'a>(listed: &'a str, name: &str) -> Option<&'a str> {
+fn listed_commit<'a>(listed: &'a str, name: &str) -> Option<&'a str> {
     listed.lines().find_map(|line| line.strip_suffix(name)?.strip_suffix('\t'))
 }

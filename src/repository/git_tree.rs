@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::files::child;
 use super::git::{Git, GitError, git_in, split_nul};
-use super::git_commits::MainRemote;
+use super::git_commits::RemoteBranch;
 use crate::repository::other_manifests::OtherManifests;
 
 const LINK_MODE: &str = "120000";
@@ -32,7 +32,7 @@ pub(crate) struct Tree {
     pub submodules: BTreeSet<String>,
     /// The commit whose history leads to these files.
     pub commit: Option<String>,
-    pub remote: MainRemote,
+    pub default_branch: Option<RemoteBranch>,
     pub other_manifests: OtherManifests,
 }
 
@@ -141,7 +141,7 @@ impl Git {
         let staged = self.query("ls-files", &["-z", "--stage"]).await?;
         let mut tree = Tree { blobs: blobs(&committed), commit: Some("HEAD".to_owned()), ..Tree::default() };
         tree.blobs.extend(blobs(&staged));
-        tree.remote = self.known_remote().await;
+        tree.default_branch = self.known_default().await;
         tree.other_manifests = (*self.other_manifests).clone();
         for Entry { mode, path, .. } in entries(&staged) {
             // One that git does not open counts as not checked out.
@@ -164,7 +164,7 @@ impl Git {
         let unwatched = split_nul(&tagged).filter(|entry| !entry.starts_with("H "));
         differing.extend(unwatched.filter_map(|entry| entry.get(2..)).map(str::to_owned));
         let mut tree = Tree { blobs: blobs(&listed), differing, commit: Some(id.to_owned()), ..Tree::default() };
-        tree.remote = self.known_remote().await;
+        tree.default_branch = self.known_default().await;
         tree.other_manifests = (*self.other_manifests).clone();
         for Entry { mode, id: commit, path } in entries(&listed) {
             if mode == SUBMODULE_MODE

@@ -7,9 +7,6 @@ use crate::manifest::path::Segment;
 
 const CLIENT_SIDE_APPLY: &str = "kubectl-client-side-apply";
 
-/// `kubectl rollout undo` names no field manager, so it gets the name of the program.
-const UNDO: &str = "kubectl";
-
 /// These deploy a whole manifest, but own only the fields that they change.
 const DEPLOYING_MANAGERS: [&str; 4] = [CLIENT_SIDE_APPLY, "kubectl-create", "kubectl-replace", "helm"];
 
@@ -44,12 +41,6 @@ impl<'a> Managers<'a> {
     pub(crate) fn of(workload: &'a Value) -> Self {
         let (deploying, others) = entries(workload).partition(|entry| is_deploy(entry));
         Self { workload, deploying, others }
-    }
-
-    /// Ignores `kubectl rollout undo`, which only restores what an earlier revision had.
-    pub(crate) fn without_undo(mut self) -> Self {
-        self.others.retain(|entry| entry["manager"] != UNDO);
-        self
     }
 
     /// The paths of the values that something other than a deploy has set.

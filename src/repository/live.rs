@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::discovery::owner::application_sources;
 use super::files::join;
-use super::hand_edits::{last_deploy_entry, writes_selector};
+use super::hand_edits::writes_selector;
 use super::json::{self, string};
 use super::operated::Operated;
+use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::managed_by::Deployer;
 pub use crate::core::model::workload::managed_by::ReleaseValues;
-use crate::core::model::workload::template_revision::KeptTemplate;
 use crate::manifest::path::json_documents;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,15 +114,14 @@ pub struct LiveSource {
     pub ancestors: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
     pub release: Option<Value>,
-    /// The pod templates that the workload has had, oldest first. They are only read if it has no owner and no release,
-    /// and if its source is edited or the branch touches it.
-    pub templates: Arc<[KeptTemplate]>,
-    /// Those of all releases, as far as they are known. They show which values files belong to other charts.
-    pub release_names: BTreeSet<String>,
+    /// The amounts that its runs have set. Git need not have had them.
+    pub amounts_of_runs: BTreeSet<(ResourceKey, u64)>,
     /// The other releases that may read an edited file. They are only read once an edit is known.
     pub other_releases: Vec<OtherRelease>,
     /// Identifies the cluster in `.kapr.yaml`.
     pub cluster: String,
+    /// Does the same for a user who may read only this namespace.
+    pub namespace_uid: Option<String>,
     /// The kubeconfig context, to compare with those that scripts name.
     pub context: Option<String>,
     /// The path of the repository that the owner syncs, if that is known not to be this one.
@@ -141,11 +139,6 @@ impl LiveSource {
     /// The live object that has the containers.
     pub(crate) fn with_pods(&self) -> &Value {
         self.operated.as_ref().map_or(&self.workload, |operated| &operated.workload)
-    }
-
-    /// Whether kapr has read neither an owner nor a release, so that only the workload itself shows its source.
-    pub(crate) const fn is_unmanaged(&self) -> bool {
-        self.release.is_none() && self.owners.is_empty()
     }
 
     pub fn owner(&self) -> Option<GitOpsOwner> {
@@ -193,22 +186,6 @@ impl LiveSource {
         let deploys = writes.filter(|entry| writes_selector(entry));
         let times = deploys.map(|entry| &entry["time"]).chain([&metadata["creationTimestamp"]]);
         times.filter_map(|time| string(time).parse().ok()).max().unwrap_or(Timestamp::MIN)
-    }
-
-    /// Like [`Self::deployed_at`], but also counts a deploy that has not written the selector. It may have been partial.
-    pub(crate) fn last_deployed_at(&self) -> Timestamp {
-        let entry = last_deploy_entry(&self.workload).filter(|_| self.release.is_none());
-        let written_at = entry.and_then(|entry| string(&entry["time"]).parse().ok());
-        written_at.unwrap_or(Timestamp::MIN).max(self.deployed_at())
-    }
-
-    /// The time of the first deploy that may have given the workload its present values. A release can reuse old ones.
-    pub(crate) fn values_deployed_since(&self) -> Timestamp {
-        let Some(release) = &self.release else { return self.deployed_at() };
-
-        let earlier = json::items(&release["earlier"]).iter().map(|revision| &revision["deployedAt"]);
-        let times = earlier.chain([&release["installedAt"]]).filter_map(|time| string(time).parse().ok());
-        times.fold(self.deployed_at(), Timestamp::min)
     }
 
     /// The name under which `.kapr.yaml` has the workload's release.

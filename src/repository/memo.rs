@@ -21,13 +21,6 @@ impl<K: Ord, V: Clone> Memo<K, V> {
         entry.get_or_init(compute).clone()
     }
 
-    pub(crate) fn entries(&self) -> Vec<(K, V)>
-    where
-        K: Clone,
-    {
-        self.lock().iter().filter_map(|(key, entry)| Some((key.clone(), entry.get()?.clone()))).collect()
-    }
-
     pub(crate) fn remove(&self, key: &K) {
         self.lock().remove(key);
     }

@@ -50,6 +50,8 @@ pub(crate) mod remote_url;
 mod render;
 mod revisions;
 mod saved;
+mod saving;
+mod site;
 
 pub use self::advice::Advice;
 pub(crate) use self::ahead::{PredictedRender, Request};
@@ -58,14 +60,20 @@ use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 pub use self::discovery::declaration::{Declaration, DeclaredRelease};
 pub(crate) use self::discovery::owner::application_sources;
+pub(crate) use self::discovery::pipeline::Pipeline;
 pub(crate) use self::doubt::{Doubt, Doubts, plugin_note};
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
 pub use self::edit::take_out::TakeOut;
 use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
-pub(crate) use self::identify::best_fit::GuessedSource;
+pub(crate) use self::identify::answer::{Answer, NAME};
+pub(crate) use self::identify::offers::{Offer, offers};
 pub use self::identify::question::Question;
+pub use self::identify::undone::Undone;
+use self::identify::undone::undone_source;
+pub use self::identify::unknown::SourceQuestion;
+pub(crate) use self::identify::verdict::Verdict;
 use self::identify::{Scope, Sought, identify, select_among, with_source};
 use self::live::{LiveSource, ReleaseValues};
 use self::memo::Memo;
@@ -76,8 +84,8 @@ use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
 pub(crate) use self::render::schema::SchemaCheck;
 pub use self::render::tool::Tools;
-pub(crate) use self::saved::Fit;
 use self::saved::named_source;
+pub(crate) use self::saving::Judgement;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
@@ -88,6 +96,8 @@ use crate::repository::discovery::subject::Subject;
 pub struct Repository {
     catalog: Catalog,
     consumers: Consumers,
+    /// The entries of `.kapr.yaml` that this command saves.
+    declared: Edits,
     edits: Edits,
     /// The same, as they were applied.
     steps: Vec<Edits>,
@@ -114,17 +124,14 @@ pub struct PlacementOptions {
     pub only_reads: bool,
     /// First remove what a branch has added for rejected values.
     pub take_out: Option<TakeOut>,
+    /// Set if the edit only takes values back, so that it needs no answer.
+    pub undone: Option<Undone>,
 }
 
 impl Placement {
     /// Why the result is not verified by rendering.
     pub fn unverified(&self) -> Option<String> {
         self.doubts.text()
-    }
-
-    /// What the verification leaves open, without putting the edit in doubt.
-    pub(crate) fn notes(&self) -> Vec<String> {
-        self.unread.iter().cloned().chain(self.guessed_source.as_ref().map(GuessedSource::note)).collect()
     }
 
     /// All that changes besides the desired values.
@@ -154,6 +161,7 @@ impl Repository {
         Self {
             catalog,
             consumers,
+            declared: Edits::new(),
             edits: Edits::new(),
             steps: Vec::new(),
             inputs: Memo::default(),
@@ -169,18 +177,7 @@ impl Repository {
         Snapshot { files: &self.catalog.files, edits: &self.edits }
     }
 
-    /// Whether flags or `.kapr.yaml` may declare a source, so that [`Self::pool_findings`] has something to do.
-    pub(crate) fn has_declarations(&self, options: &PlacementOptions) -> bool {
-        options.naming.names_chart() || self.snapshot().has(CONFIG_FILE)
-    }
-
-    /// See [`identify::pool_findings`].
-    pub(crate) fn pool_findings(&mut self, selected: &[committed::SourceQuery]) {
-        identify::pool_findings(&mut self.catalog, selected);
-    }
-
-    /// The edit that gives the workload the `desired` resources. The flags that name its source are saved in
-    /// `.kapr.yaml` as part of the edit. Without such flags, the saved entries apply.
+    /// The edit that gives the workload the `desired` resources.
     pub fn place(
         &self,
         workload: &WorkloadRef,
@@ -193,8 +190,15 @@ impl Repository {
 
         let subject = self.subject(workload, live);
         let snapshot = self.snapshot();
-        let naming = &named_source(subject, snapshot, &options.naming)?;
         let sought = Sought { subject, desired, accepts_twins: options.allow_shared };
+        let mut naming = named_source(subject, snapshot, &options.naming)?;
+        if let Some(undone) = &options.undone
+            && let Err(PlacementError::UnknownSource(question)) = identify(sought, snapshot, &naming)
+            && let Some(candidate) = undone_source(sought, snapshot, &question, undone)
+        {
+            naming = naming.assuming(candidate);
+        }
+        let naming = &naming;
 
         // An edit that changes nothing else is preferred, even with `--allow-shared`.
         let unshared =
@@ -202,15 +206,7 @@ impl Repository {
         let result = unshared
             .or_else(|error| if options.allow_shared { self.search(sought, naming, options) } else { Err(error) });
         let mut placement = result.map_err(|error| advice::unless_hard_coded(sought, snapshot, error))?;
-        if let Some(source) = placement.source.as_ref().filter(|_| !placement.changes.is_empty())
-            && naming.named_by == Some(NamedBy::Flags)
-            && let Some(text) = saved::config_with_flags(sought, snapshot, naming, source)?
-        {
-            let original = snapshot.text(CONFIG_FILE);
-            placement.original_files.extend(original.map(|text| (CONFIG_FILE.to_owned(), text.into_owned())));
-            placement.files.insert(CONFIG_FILE.to_owned(), text);
-        }
-
+        placement.assumed.clone_from(&naming.assumed);
         placement.inputs = self.inputs.get_or_compute(placement.inputs.clone(), || placement.inputs.clone());
         if let Some(reason) = placement.unverified().filter(|_| options.strict) {
             return Err(PlacementError::Unverified { workload: workload.clone(), reason });
@@ -322,10 +318,13 @@ impl Repository {
         self.edits.keys()
     }
 
-    /// Discards everything that was applied.
+    /// Discards everything that was applied, except for the declarations.
     pub fn reset(&mut self) {
         self.edits.clear();
         self.steps.clear();
+        if !self.declared.is_empty() {
+            self.apply(self.declared.clone());
+        }
     }
 
     /// The number of times that kubectl or helm has rendered.

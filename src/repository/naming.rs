@@ -1,8 +1,14 @@
 //! What the user has said about the source of a workload, with flags or in `.kapr.yaml`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::files::Files;
+use super::config::RepositoryConfig;
+use super::discovery::pipeline::Pipeline;
+use super::discovery::subject::Subject;
+use super::error::PlacementError;
+use super::files::{Files, Snapshot};
+use super::identify::answer::{NAME, name_in, names};
 use super::render::build::{Build, HelmBuild};
 use super::{Declaration, DeclaredRelease};
 use crate::core::model::workload::WorkloadRef;
@@ -18,9 +24,13 @@ pub struct Naming {
     /// Set once the entries of `.kapr.yaml` have been applied.
     pub named_by: Option<NamedBy>,
     /// The paths that `.kapr.yaml` has for any workload of the namespace.
-    pub saved_overlays: Vec<String>,
-    /// If flags name a release's source for several workloads: the selected ones that they are not meant for.
-    pub other_releases: Option<BTreeSet<WorkloadRef>>,
+    pub saved_overlays: BTreeSet<String>,
+    /// The selected workloads that the flags are not meant for.
+    pub exempt: Arc<BTreeSet<WorkloadRef>>,
+    /// `.kapr.yaml` with the answers of this command, which no commit has yet.
+    pub(crate) unsaved: Option<Arc<RepositoryConfig>>,
+    /// The candidate that an undo takes for the source.
+    pub(crate) assumed: Option<Pipeline>,
     /// The path of each container's resources in `values_file`, such as `web.resources`.
     pub values_paths: BTreeMap<String, String>,
 }
@@ -67,6 +77,37 @@ impl Naming {
             named_by: self.named_by.map(|_| NamedBy::Nothing),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn assuming(&self, candidate: Pipeline) -> Self {
+        Self { assumed: Some(candidate), named_by: Some(NamedBy::Nothing), ..self.without_source() }
+    }
+
+    pub(super) fn config(&self, snapshot: Snapshot<'_>) -> Result<RepositoryConfig, PlacementError> {
+        self.unsaved.as_deref().cloned().map_or_else(|| RepositoryConfig::of(snapshot), Ok)
+    }
+
+    fn paths_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut String> {
+        let release =
+            if let Some(Declaration::Release(release)) = &mut self.declaration { Some(release) } else { None };
+        let of_release =
+            release.into_iter().flat_map(|release| release.chart.iter_mut().chain(&mut release.values_files));
+        of_release.chain(&mut self.values_file).chain(&mut self.file)
+    }
+
+    pub(crate) fn has_pattern(&self) -> bool {
+        self.clone().paths_mut().any(|path| path.contains(NAME))
+    }
+
+    /// With the workload's name in place of `{name}`.
+    pub(super) fn expanded(&self, subject: Subject<'_>) -> Self {
+        let mut expanded = self.clone();
+        let Some(pattern) = expanded.paths_mut().rfind(|path| path.contains(NAME)).cloned() else { return expanded };
+
+        let names = names(subject);
+        let name = name_in(&subject.catalog.files, &pattern, &names).unwrap_or(&names[0]);
+        expanded.paths_mut().for_each(|path| *path = path.replace(NAME, name));
+        expanded
     }
 
     /// Whether `.kapr.yaml` names one file, which may be out of date, and not a whole source.

@@ -35,7 +35,7 @@ impl Git {
         let config = self.read(CONFIG_FILE).and_then(|text| RepositoryConfig::read(&text).ok()).unwrap_or_default();
         let git = self.with_named_manifests(config.overlays.into_iter().map(|entry| entry.path));
 
-        let Some(deployed) = git.known_remote().await.default_branch else { return git };
+        let Some(deployed) = git.known_default().await else { return git };
         let Ok(Some(base)) = git.merge_base(&deployed.commit, "HEAD").await else { return git };
         git.with_manifests_changed_in(&base, "HEAD").await
     }

@@ -1,11 +1,11 @@
 //! Reads what the cluster knows about the source of a workload's manifest.
 
 use futures::TryFutureExt as _;
+use futures::future::OptionFuture;
 use serde_json::Value;
 
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::gitops;
-use crate::cluster::resources::kept_templates::kept_templates;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
@@ -35,7 +35,11 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
     // If the cluster ID is not readable, the workload's UID also tells clusters apart.
     let cluster = clone.and_then(|clone| clone.cluster_id.clone()).unwrap_or(workload_uid);
     let context = session.connection.context.clone();
-    let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
+    let namespace = object["metadata"]["namespace"].as_str();
+    let namespace_uid = OptionFuture::from(namespace.map(|name| gitops::namespace_uid(&session.connection, name)));
+    let namespace_uid = Box::pin(namespace_uid).await.flatten();
+
+    let mut live = LiveSource { workload: object, cluster, namespace_uid, context, ..LiveSource::default() };
     let owner = live.owner();
     if let Some(owner) = &owner {
         live.owners.extend(owner_object(session, owner).await);
@@ -56,26 +60,16 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
     let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
     let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
     if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| live.is_installed_by_helm()) {
-        let mut release = gitops::helm_release(&session.connection, namespace, name).await;
-        // A live parent identifies the cluster better.
-        if let Some(release) = release.as_mut().filter(|_| live.owners.len() < 2) {
-            let revision = release["revision"].as_u64().unwrap_or_default();
-            release["earlier"] =
-                Box::pin(gitops::earlier_revisions(&session.connection, namespace, name, revision)).await.into();
-        }
-        live.release = release;
-    }
-    if live.release.is_some() && owner.is_none() {
-        live.release_names = session.cluster.release_names(&session.connection).await;
+        live.release = gitops::helm_release(&session.connection, namespace, name).await;
     }
     live
 }
 
-/// Adds what can raise a doubt about a guessed source. It costs a request, so a search through the workloads of a cluster
-/// leaves it out.
-pub(crate) async fn add_templates(session: &Session, live: &mut LiveSource) {
-    if live.is_unmanaged() {
-        live.templates = Box::pin(kept_templates(&session.connection.read, &live.workload)).await.into();
+/// It costs a request, so a search through the workloads of a cluster leaves it out. A record may be unreadable.
+pub(crate) async fn add_amounts_of_runs(session: &Session, workload: &WorkloadRef, live: &mut LiveSource) {
+    let Ok(Some(view)) = session.cluster.get_cached(workload).await else { return };
+    for run in session.record(&view).await.unwrap_or_default().all_runs() {
+        live.amounts_of_runs.extend(run.started.target.settings().map(|setting| (setting.slot.key, setting.amount)));
     }
 }
 

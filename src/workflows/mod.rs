@@ -23,6 +23,7 @@ pub(crate) mod recommendations;
 pub(crate) mod records;
 pub(crate) mod renderers;
 pub(crate) mod selection;
+pub(crate) mod source_answers;
 pub(crate) mod targets;
 pub(crate) mod validated_values;
 mod vpas;

@@ -48,6 +48,10 @@ pub enum Stream {
 /// The streams, variables, clock, signals and transport of one command line.
 pub trait Environment: Clock {
     fn stdin(&self) -> Box<dyn Read>;
+    /// The input of the controlling terminal, if there is one.
+    fn terminal(&self) -> Option<Box<dyn Read>> {
+        None
+    }
     fn stdout(&self) -> Box<dyn Write + Send>;
     fn stderr(&self) -> Box<dyn Write + Send>;
     /// Whether the stream is this process's own, and a terminal. Progress bars and colored help use that directly.

@@ -29,6 +29,11 @@ impl Environment for ProcessEnvironment {
         Box::new(io::stdin())
     }
 
+    fn terminal(&self) -> Option<Box<dyn Read>> {
+        let device = if cfg!(windows) { "CONIN$" } else { "/dev/tty" };
+        Some(Box::new(std::fs::File::open(device).ok()?))
+    }
+
     fn stdout(&self) -> Box<dyn Write + Send> {
         Box::new(io::stdout())
     }

@@ -1,12 +1,13 @@
-//! The confirmation prompt.
+//! The confirmation prompt, and other questions at the terminal.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read};
+use std::sync::PoisonError;
 
 use tokio::task::JoinHandle;
 
 use super::signals;
 use super::streams::{say_not_read, stderr_columns, write_stderr, write_stderr_verbatim};
-use crate::cli::environment::{self, Stream};
+use crate::cli::environment::{self, Scope, Stream};
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::prompt::Prompt;
 
@@ -43,9 +44,27 @@ fn ask(prompt: &Prompt) -> CommandResult<bool> {
 
 /// Prompts on another thread, so that a signal returns an error and the caller can clean up.
 pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
-    let (signals, prompt) = (signals::current()?, prompt.into());
-    let declined = prompt.declined();
-    let answer = tokio::task::spawn_blocking(environment::inherit(move || ask(&prompt)));
+    let prompt = prompt.into();
+    interruptibly(prompt.declined(), move || ask(&prompt)).await
+}
+
+/// Prints the question as it is, and returns the answer in lower case. The caller has checked [`can_prompt`].
+pub(crate) async fn ask_interruptibly(question: String) -> CommandResult<String> {
+    let declined = Prompt::new(String::new()).declined();
+    interruptibly(declined, move || {
+        super::progress::clear();
+        write_stderr_verbatim(&question);
+        Ok(read_answer()?)
+    })
+    .await
+}
+
+async fn interruptibly<T: Default + Send + 'static>(
+    declined: &'static str,
+    asking: impl FnOnce() -> CommandResult<T> + Send + 'static,
+) -> CommandResult<T> {
+    let signals = signals::current()?;
+    let answer = tokio::task::spawn_blocking(environment::inherit(asking));
     tokio::select! {
         biased;
         signal = signals.first() => {
@@ -53,18 +72,27 @@ pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandR
             write_stderr("\n");
             Err(CommandError::from_message(ErrorKind::from_signal(signal), declined))
         }
-        answer = answer => answer.unwrap_or(Ok(false)),
+        answer = answer => answer.unwrap_or_else(|_| Ok(T::default())),
     }
 }
 
 pub(crate) fn can_prompt() -> bool {
-    environment::is_terminal(Stream::Stdin) && environment::is_terminal(Stream::Stderr)
+    environment::is_terminal(Stream::Stderr)
+        && (environment::is_terminal(Stream::Stdin) || terminal_beside_pipe().is_some())
+}
+
+/// After `-f -` has read a pipe, the answers come from the controlling terminal.
+fn terminal_beside_pipe() -> Option<Box<dyn Read>> {
+    let scope = Scope::current();
+    let has_read_stdin = !scope.stdin.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+    (has_read_stdin && !environment::is_terminal(Stream::Stdin)).then(|| scope.environment.terminal())?
 }
 
 /// In lower case.
 fn read_answer() -> std::io::Result<String> {
     let mut answer = String::new();
+    let input = terminal_beside_pipe().unwrap_or_else(|| environment::current().stdin());
     // The buffer holds one byte, so that the answers to later prompts stay in the stream.
-    BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
+    BufReader::with_capacity(1, input).read_line(&mut answer)?;
     Ok(answer.trim().to_ascii_lowercase())
 }

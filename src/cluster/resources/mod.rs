@@ -5,7 +5,6 @@ pub(crate) mod hpas;
 pub(crate) mod inventory;
 pub(crate) mod jobs;
 pub(crate) mod keda;
-pub(crate) mod kept_templates;
 pub(crate) mod limit_ranges;
 pub(crate) mod manifests;
 pub(crate) mod mutators;

@@ -20,9 +20,9 @@ use crate::core::record::standing::{Restored, Standing, lowered};
 use crate::core::review::choice::{Chosen, CommitFacts, FirstEdit, InGit, Situation};
 use crate::error::CommandResult;
 use crate::render::commit_message::CommitEvidence;
-use crate::repository::Placement;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
+use crate::repository::{Placement, Undone};
 use crate::workflows::branch::BranchReader;
 use crate::workflows::branch::blocked::Blocked;
 use crate::workflows::planner::{Planner, Refusal};
@@ -82,7 +82,10 @@ impl Chooser<'_> {
 
         let may_be_undo = present.is_undoing();
         let first_evidence = evidence(present, &standing, standing.restored.as_ref());
-        let first = self.place_as(may_be_undo, present, values.clone(), first_evidence).await?;
+        let undoing = self.planner.undoing(undone_by_rollback(present));
+        let undoer = Chooser { planner: &undoing, ..*self };
+        let chooser = if may_be_undo || standing.validated.is_empty() { &undoer } else { self };
+        let first = chooser.place_as(may_be_undo, present, values.clone(), first_evidence).await?;
         let first_edit = match &first {
             Choice::Placed(item) => FirstEdit::Found(self.read_git(present, item).await?),
             Choice::Refused(_, refusal) => FirstEdit::Refused { is_about_the_edit: refusal.error.is_about_the_edit() },
@@ -106,7 +109,10 @@ impl Chooser<'_> {
             Situation::NothingNeeded(reason) => Choice::Nothing(reason.or(lapse)),
             Situation::Refused | Situation::UndoAwaitsDeploy => first,
             Situation::LacksAll => first.with_item(|item| CommitItem { evidence, ..item }),
-            Situation::LacksOthers(values) => self.place_as(is_undo, present, values, evidence).await?,
+            Situation::LacksOthers(values) => {
+                let chooser = if is_undo { &undoer } else { self };
+                chooser.place_as(is_undo, present, values, evidence).await?
+            }
             Situation::AlreadyUndone => first.with_item(|item| {
                 let mut placement = Placement::default();
                 placement.deploy.clone_from(&item.placement.deploy);
@@ -217,11 +223,22 @@ impl Chooser<'_> {
             is_staged: false,
             objection: None,
         };
-        Ok(match self.planner.place(self.session, &item.recommendation, self.signals).await? {
-            Ok(placement) => Choice::Placed(Box::new(CommitItem { placement, ..item })),
+        Ok(match Box::pin(self.planner.place(self.session, &item.recommendation, self.signals)).await? {
+            Ok(placement) => {
+                if let Some(candidate) = &placement.assumed {
+                    self.reader.assume(&present.reference, candidate.clone());
+                }
+                Choice::Placed(Box::new(CommitItem { placement, ..item }))
+            }
             Err(refusal) => Choice::Refused(Box::new(item), refusal),
         })
     }
+}
+
+/// The values of the run that was last rolled back.
+pub(super) fn undone_by_rollback(present: &WorkloadState) -> Undone {
+    let run = present.standing.all_restored().and_then(|restored| present.record.summary_of(restored.run));
+    Undone { values: run.map_or_default(|run| run.started.target), source: None }
 }
 
 pub(super) fn evidence(present: &WorkloadState, standing: &Standing, restored: Option<&Restored>) -> CommitEvidence {

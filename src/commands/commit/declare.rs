@@ -1,4 +1,4 @@
-//! The command that declares the source of refused workloads. What no fact decides is a placeholder in capitals.
+//! The command that declares a source for which kapr has no candidate. What it does not know is a placeholder in capitals.
 
 use super::choice::Chooser;
 
@@ -7,6 +7,7 @@ use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::render::term::text::shell_quote;
 use crate::repository::Question;
+use crate::workflows::source_answers::AnswerCommands;
 
 /// The most choices that are offered.
 const MAX_CHOICES: usize = 16;
@@ -65,44 +66,28 @@ impl Chooser<'_> {
     }
 
     fn answer(&self, question: &Question) -> Answer {
+        let commands = self.answer_commands();
         let mut answer = Answer::default();
         match question {
             Question::Environment { choices } => match &choices[..] {
                 [only] => answer.add("--environment", &shell_quote(only)),
                 _ => answer.ask("--environment", "NAME", "this cluster's helmfile environment", choices),
             },
-            Question::File { choices, .. } => {
-                answer.ask("--file", "PATH", "what this cluster deploys", &self.paths(choices));
-            }
-            Question::BehindPlugin { path } => answer.add("--file", &self.paths(std::slice::from_ref(path))[0]),
-            Question::Release { charts, values_files, .. } => {
-                match &self.paths(charts)[..] {
+            Question::File { path } | Question::BehindPlugin { path } => answer.add("--file", &commands.path(path)),
+            Question::Release { charts, .. } => {
+                match &charts[..] {
                     [] => {}
-                    [only] => answer.add("--chart", only),
+                    [only] => answer.add("--chart", &commands.path(only)),
                     _ => answer.ask("--chart", "DIR", "its chart", &[]),
                 }
-                for file in self.paths(values_files) {
-                    answer.add("--values-file", &file);
-                }
-                if values_files.is_empty() {
-                    answer.ask(
-                        "--values-file",
-                        "FILE",
-                        "a values file (repeat the flag for each, in Helm's order)",
-                        &[],
-                    );
-                }
+                answer.ask("--values-file", "FILE", "a values file (repeat the flag for each, in Helm's order)", &[]);
             }
         }
         answer
     }
 
-    /// The path flags are relative to `--repo`.
-    fn paths(&self, files: &[String]) -> Vec<String> {
-        if self.args.repo.canonicalize().ok() == self.git.root.canonicalize().ok() {
-            return files.iter().map(|file| shell_quote(file)).collect();
-        }
-        files.iter().map(|file| shell_quote(&self.git.root.join(file).to_string_lossy())).collect()
+    pub(super) fn answer_commands(&self) -> AnswerCommands {
+        AnswerCommands::new(self.git, self.flags_for_any_commit())
     }
 
     /// The user's flags that decide what is committed, and how.
@@ -116,11 +101,17 @@ impl Chooser<'_> {
             args.strict.then_some(" --strict"),
             args.dry_run.then_some(" --dry-run"),
             args.no_commit.then_some(" --no-commit"),
-            args.signoff.then_some(" --signoff"),
             args.yes.then_some(" --yes"),
         ];
 
-        let mut flags = switches.into_iter().flatten().collect::<String>() + &args.git_args().branch_args().checkout;
+        switches.into_iter().flatten().collect::<String>() + &self.flags_for_any_commit()
+    }
+
+    /// Those that name the checkout, or that its hooks need.
+    fn flags_for_any_commit(&self) -> String {
+        let args = self.args;
+        let mut flags = args.git_args().branch_args().checkout;
+        flags.extend(args.signoff.then_some(" --signoff"));
         if !args.subject_prefix.is_empty() {
             flags.extend([" --subject-prefix ", &shell_quote(&args.subject_prefix)]);
         }

@@ -23,7 +23,7 @@ use crate::render::commit_message::{followers_text, unsynced_text};
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
-use crate::repository::{Placement, plugin_note};
+use crate::repository::{Placement, SourceQuestion, plugin_note};
 use crate::workflows::branch::{Chosen, Identity};
 use crate::workflows::planner::Confirmation;
 use crate::workflows::planner::Planner;
@@ -35,6 +35,12 @@ pub(super) struct Edits {
     pub refused: Vec<Refused>,
     /// Those that no tracked file produces, unless `-f` names them. A repository need not contain everything that runs in a cluster.
     pub absent: Vec<Refused>,
+}
+
+pub(super) enum Planned {
+    Edits(Edits),
+    /// Nothing has been reported. Plan again once these are answered.
+    Questions(Vec<SourceQuestion>),
 }
 
 /// The edits so far.
@@ -76,11 +82,10 @@ pub(super) async fn plan_edits(
     selected: &[WorkloadState],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-) -> CommandResult<Edits> {
+    may_ask: bool,
+) -> CommandResult<Planned> {
     let Chooser { session, planner, signals, .. } = *chooser;
     let mut planning = Planning { chooser, proposed, selected, items: Vec::new(), others: Vec::new() };
-    let workloads = selected.iter().map(|present| &present.reference).collect::<Vec<_>>();
-    Box::pin(planner.pool_findings(session, &workloads, signals)).await?;
 
     let mut predictions = Vec::new();
     let mut rendered = 0;
@@ -94,12 +99,21 @@ pub(super) async fn plan_edits(
         tally.set_planned(index + 1);
     }
 
+    let questions = planning.others.iter().filter_map(|(present, no_edit)| match no_edit {
+        NoEdit::Refused { cause: Some(Cause::UnknownSource(question)), .. } => Some(question.about(&present.reference)),
+        _ => None,
+    });
+    let questions = questions.filter(|_| may_ask).collect::<Vec<_>>();
+    if !questions.is_empty() {
+        return Ok(Planned::Questions(questions));
+    }
+
     let placed = planning.items.iter_mut().map(|item| (&item.recommendation.workload, &mut item.placement));
     let confirmation = planner.confirm(session, predictions, placed, signals).await?;
     if !confirmation.failed.is_empty() {
         Box::pin(planning.repeat(confirmation)).await?;
     }
-    Ok(planning.report())
+    Ok(Planned::Edits(planning.report()))
 }
 
 /// The failed workloads, those of the same sources, and those that read a file which any of them edits.
@@ -140,7 +154,9 @@ impl<'a> Planning<'a> {
                 self.chooser.planner.update(|repository| repository.apply(item.placement.files.clone()));
                 self.items.push(item);
             }
-            Err(NoEdit::Refused { error, is_lasting, .. }) if !may_go_on => {
+            Err(NoEdit::Refused { error, is_lasting, cause })
+                if !may_go_on && !matches!(cause, Some(Cause::UnknownSource(_))) =>
+            {
                 let stop = refusal::ignore_hints(is_lasting.then_some(&present.reference));
                 return Err(stop.into_iter().fold(error, CommandError::hint));
             }
@@ -174,6 +190,7 @@ impl<'a> Planning<'a> {
         let is_proposed = proposed.is_some_and(|proposed| proposed.of(&present.reference).is_some());
 
         let choice = Box::pin(choose(chooser, present, proposed)).await;
+        let is_unknown = matches!(&choice, Ok(Choice::Refused(_, refusal)) if matches!(refusal.error, PlacementError::UnknownSource(_)));
         if matches!(choice, Ok(Choice::Placed(_)))
             && let Some(no_edit) = Box::pin(self.leave_out_namesake(&present.reference)).await?
         {
@@ -201,7 +218,7 @@ impl<'a> Planning<'a> {
                 let is_lasting = is_proposed
                     && refusal.error.is_lasting()
                     && (refusal.advice.setup.is_none() || refusal.error.container_without_key().is_some());
-                let cause = Cause::of(&refusal).filter(|_| item.owner.is_none());
+                let cause = Cause::of(&refusal).filter(|_| item.owner.is_none() || is_unknown);
                 let error = Box::pin(refusal::explain(chooser, *refusal, &item)).await?;
                 if is_absent && !self.is_named() && !takes_out && !is_proposed {
                     NoEdit::Absent { error, owner: item.owner }
@@ -398,7 +415,7 @@ fn report(name: &str, item: &CommitItem) {
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
 /// input of the render, because the edit would be verified against contents that git does not have.
-fn reject_dirty(git: &Git, planner: &Planner, placement: &Placement) -> CommandResult<()> {
+pub(super) fn reject_dirty(git: &Git, planner: &Planner, placement: &Placement) -> CommandResult<()> {
     let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
     let dirty = planner.dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
     if dirty.is_empty() {

@@ -2,10 +2,12 @@
 
 mod admission;
 mod ahead;
+mod answers;
 mod blocked;
 mod choice;
 mod declare;
 mod edits;
+mod finish;
 mod hazards;
 mod history;
 mod hooks;
@@ -15,10 +17,12 @@ mod next_steps;
 mod output;
 mod overwrite;
 mod progress;
+mod question;
 mod refusal;
 mod revert;
 mod revert_range;
 mod review;
+mod saving;
 mod selection;
 mod shared;
 mod skipped;
@@ -35,10 +39,11 @@ use clap::builder::{EnumValueParser, TypedValueParser as _};
 use clap::{Args, ValueHint};
 use futures::future::OptionFuture;
 
+use self::answers::Answers;
 use self::choice::Chooser;
-use self::edits::{Edits, plan_edits};
-use self::next_steps::{CommitBranch, CommittedWorkload};
-use self::output::{CommitItem, Refused};
+use self::edits::{Planned, plan_edits};
+use self::finish::finish;
+use self::output::Refused;
 use self::progress::Tally;
 use self::revert::Reverted;
 use self::revert_range::NamedCommits;
@@ -51,16 +56,11 @@ use crate::cli::args::selection::{SelectionArgs, only_git, with_help};
 use crate::cli::args::workload::parse_all;
 use crate::cli::environment::working_directory;
 use crate::cli::session::Session;
-use crate::cli::ui::confirm::confirm_interruptibly;
 use crate::cli::ui::progress::during;
 use crate::cli::ui::signals;
 use crate::cli::ui::streams::write_stderr;
-use crate::clock::Clock as _;
-use crate::core::model::suggestion::{hint, new_branch};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult};
-use crate::render::prompt::Prompt;
-use crate::render::term::text::plural;
 use crate::repository::Tools;
 use crate::repository::git::Git;
 use crate::workflows::branch::BranchReader;
@@ -68,6 +68,7 @@ use crate::workflows::branch::blocked::{Blocked, find as find_blocked};
 use crate::workflows::planner::Planner;
 use crate::workflows::records::none_recorded;
 use crate::workflows::renderers::tools_for;
+use crate::workflows::validated_values::WorkloadState;
 
 /// Commit values to a git repository, one commit per workload
 ///
@@ -101,7 +102,9 @@ pub struct CommitArgs {
     /// A directory in the git work tree
     #[arg(long, value_name = "DIR", default_value = ".", value_hint = ValueHint::DirPath)]
     pub repo: PathBuf,
-    /// The manifest, patch or directory to use when several sources match; saved in .kapr.yaml
+    /// The manifest or overlay that this cluster deploys; saved in .kapr.yaml
+    ///
+    /// In this path and those of --values-file and --chart, {name} stands for the name of each release, workload or namespace.
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
     pub file: Option<PathBuf>,
     /// A Helm values file of the release; may be repeated, in Helm's order
@@ -140,7 +143,10 @@ pub struct CommitArgs {
     /// Allow an edit that also changes other environments or containers, or that a script may overwrite
     #[arg(long)]
     pub allow_shared: bool,
-    /// Do not download charts, remote kustomize bases or git history
+    /// Take the source that the flags name, although the cluster fits another one better
+    #[arg(long, hide_short_help = true)]
+    pub force: bool,
+    /// Do not download charts or remote kustomize bases, and do not ask git remotes
     #[arg(long)]
     pub offline: bool,
     /// Timeout for each run of kubectl kustomize or helm
@@ -161,7 +167,7 @@ pub struct CommitArgs {
     /// Commit the values even if pods have been OOM-killed or are crash-looping with these values
     #[arg(long)]
     pub allow_unhealthy: bool,
-    /// Do not prompt for confirmation
+    /// Do not prompt for confirmation, and skip a workload whose source is not known
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -203,42 +209,79 @@ pub(crate) async fn run(args: &CommitArgs, live: &Session) -> CommandResult<Comm
         reverted = Some(read);
         Ok(selection)
     });
-    let Selection { selected, refused: unread, is_partial } =
+    let Selection { mut selected, refused: mut unread, is_partial } =
         during(session.mode(), "reading records", None, selecting).await?;
-    if selected.is_empty() && !unread.is_empty() && !args.drop_blocked {
-        output::print(session, &git, &[], &unread, None, String::new)?;
-        return Err(CommandError::refused("nothing was committed: every workload was skipped"));
-    }
     let tools = tools(args, session).await;
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let signals = signals::current()?;
     let reader = BranchReader::open_at(session, &git, tools.clone(), "HEAD".to_owned()).await?;
     let opening = Planner::open(session, &git, options, tools.clone(), &signals);
     let planner = during(session.mode(), "reading the repository", None, opening).await?;
-    let planner = Box::pin(source_flags::for_one_release(planner, session, &selected, &signals)).await?;
-    let reader = reader.with_options(planner.options().clone());
     let planner = if proposed.is_some() { planner.following_operators() } else { planner };
-    let chooser = Chooser {
-        args,
-        session,
-        git: &git,
-        planner: &planner,
-        reader: &reader,
-        signals: &signals,
-        blocked: &blocked,
-        reverted: reverted.as_ref(),
-        rejections: &Rejections::default(),
-    };
-    let tally = Tally::new(selected.len());
-    let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally);
-    let edits = tally.during(session, &tools, planning).await?;
-    if selected.is_empty() && !args.only_takes_out() {
-        write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.selection.all_namespaces)));
+
+    let mut answers = Answers { args, session, git: &git, signals: &signals, planner, unsaved: None };
+    unread.extend(Box::pin(answers.add_flags(&mut selected)).await?);
+    if selected.is_empty() && !unread.is_empty() && !args.drop_blocked {
+        output::print(session, &git, &[], &unread, None, String::new)?;
+        return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
-    let evictions = next_steps::other_evictions(&selected, &edits.items, &session.connection_flags);
-    let outcome = Box::pin(finish(&chooser, edits, unread)).await?;
-    write_stderr(&evictions);
-    Ok(outcome.partial_if(is_partial))
+
+    let task = Task { selected, unread, proposed, blocked, reverted, tools };
+    Ok(Box::pin(plan_and_finish(answers, reader.undoing(), task)).await?.partial_if(is_partial))
+}
+
+/// What a command has selected.
+struct Task {
+    selected: Vec<WorkloadState>,
+    /// The workloads that were refused before planning.
+    unread: Vec<Refused>,
+    proposed: Option<Proposed>,
+    blocked: Blocked,
+    reverted: Option<Reverted>,
+    tools: Tools,
+}
+
+/// Plans once more if the user answers questions.
+async fn plan_and_finish(
+    mut answers: Answers<'_>,
+    mut reader: BranchReader,
+    task: Task,
+) -> CommandResult<CommandOutcome> {
+    let Answers { args, session, git, signals, .. } = answers;
+    let Task { selected, unread, proposed, blocked, reverted, tools } = task;
+    let mut may_ask = args.may_ask();
+    loop {
+        reader = reader.with_options(answers.planner.options().clone());
+        let chooser = Chooser {
+            args,
+            session,
+            git,
+            planner: &answers.planner,
+            reader: &reader,
+            signals,
+            blocked: &blocked,
+            reverted: reverted.as_ref(),
+            rejections: &Rejections::default(),
+        };
+        let tally = Tally::new(selected.len());
+        let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally, may_ask);
+        let edits = match tally.during(session, &tools, planning).await? {
+            Planned::Edits(edits) => edits,
+            Planned::Questions(questions) => {
+                Box::pin(answers.ask(&questions)).await?;
+                may_ask = false;
+                continue;
+            }
+        };
+
+        if selected.is_empty() && !args.only_takes_out() {
+            write_stderr(&format!("nothing to commit: {}\n", none_recorded(session, args.selection.all_namespaces)));
+        }
+        let evictions = next_steps::other_evictions(&selected, &edits.items, &session.connection_flags);
+        let outcome = Box::pin(finish(&chooser, edits, unread, answers.unsaved.take())).await?;
+        write_stderr(&evictions);
+        return Ok(outcome);
+    }
 }
 
 async fn open_repository(args: &CommitArgs) -> CommandResult<Git> {
@@ -275,137 +318,8 @@ async fn select_any(
     Ok(selection)
 }
 
-/// Shows or commits the planned edits. `unread`: the workloads that were refused before planning.
-async fn finish(chooser: &Chooser<'_>, edits: Edits, unread: Vec<Refused>) -> CommandResult<CommandOutcome> {
-    let Chooser { args, session, git, .. } = *chooser;
-    let Edits { mut items, refused, absent } = edits;
-    let some_not_planned = !refused.is_empty();
-    let has_left_out = some_not_planned || !unread.is_empty();
-    let refused = [unread, refused, absent].into_iter().flatten().collect::<Vec<_>>();
-
-    if args.drop_blocked && items.is_empty() && !has_left_out {
-        write_stderr("nothing to commit: none of the selected workloads is blocked\n");
-    } else if args.selection.from.is_some() && !args.drop_blocked && items.is_empty() && !some_not_planned {
-        write_stderr("nothing to commit: the branch has no rejected values\n");
-    }
-    if let Some(reverted) = chooser.reverted {
-        reverted.name_commits(git, &items).await?;
-    }
-    warn_if_shallow(chooser, &items).await;
-    output::note_scripts(&items);
-    output::note_schemas(&items);
-    output::note_operators(&items);
-    if items.is_empty() && some_not_planned {
-        output::print(session, git, &items, &refused, None, String::new)?;
-        write_stderr("nothing was committed: every workload with values to commit was refused\n");
-        return Ok(CommandOutcome::Refused);
-    }
-
-    let outcome = if args.dry_run {
-        output::note_unread_inputs(&items);
-        output::note_guesses(&items);
-        output::print(session, git, &items, &refused, None, || output::diff(&items))?;
-        CommandOutcome::Previewed
-    } else if items.iter().all(|item| item.placement.changes.is_empty()) {
-        Box::pin(report_unchanged(chooser, &items, &refused)).await?;
-        CommandOutcome::NothingToDo
-    } else if confirm_and_commit(chooser, &mut items, &refused).await? {
-        CommandOutcome::Written
-    } else {
-        return Ok(CommandOutcome::Cancelled);
-    };
-    Ok(outcome.partial_if(has_left_out))
-}
-
 async fn tools(args: &CommitArgs, session: &Session) -> Tools {
-    Tools { timeout: args.render_timeout, is_offline: args.offline, fetches_history: true, ..tools_for(session).await }
-}
-
-async fn warn_if_shallow(Chooser { args, session, git, .. }: &Chooser<'_>, items: &[CommitItem]) {
-    let writes_run = |item: &CommitItem| item.evidence.run().is_some() && !item.placement.changes.is_empty();
-    if args.selection.workload.is_empty() && items.iter().any(writes_run) && git.is_shallow().await {
-        let warning =
-            "a shallow clone may hide that these values were reverted; to check, run `git fetch --unshallow` first";
-        session.warn(&[warning.to_owned()]);
-    }
-}
-
-/// After the rollout, the earlier commits of `commit -f`, of a review branch or of an undo still have to be deployed.
-async fn report_unchanged(chooser: &Chooser<'_>, items: &[CommitItem], refused: &[Refused]) -> CommandResult<()> {
-    output::note_guesses(items);
-
-    let Chooser { args, session, git, .. } = *chooser;
-    let checkout = CommitBranch::read_with_files(git, session, args, items).await;
-    let is_reviewed = |item: &CommitItem| item.evidence.review.is_some() || checkout.is_readable;
-    let waiting = items.iter().filter(|item| {
-        (!item.is_adopted && is_reviewed(item)) || item.undo.as_ref().is_some_and(|undo| !undo.steps.is_empty())
-    });
-    let waiting = waiting.map(CommittedWorkload::in_git).collect::<Vec<_>>();
-    let has_steps = !waiting.is_empty() || args.selection.is_git();
-
-    let branch = if has_steps { Box::pin(chooser.whole_branch(&checkout, items)).await? } else { None };
-    output::print(session, git, items, refused, branch.as_ref(), String::new)?;
-    if has_steps {
-        write_stderr(&admission::unless_objected(items, checkout.steps_for(branch.as_ref(), &waiting, args)));
-    }
-    Ok(())
-}
-
-/// Returns whether the user has agreed.
-async fn confirm_and_commit(
-    chooser: &Chooser<'_>,
-    items: &mut [CommitItem],
-    refused: &[Refused],
-) -> CommandResult<bool> {
-    let Chooser { args, session, git, .. } = *chooser;
-    let checkout = CommitBranch::read_with_files(git, session, args, items).await;
-    let changed = items.iter().filter(|item| !item.placement.changes.is_empty()).collect::<Vec<_>>();
-    let mut unvalidated = changed.iter().filter(|item| item.evidence.needs_branch());
-    if let Some(branch) = unvalidated.find_map(|item| checkout.deployed_branch([&item.placement.deploy])) {
-        let message = format!("no canary has validated these values, and branch {branch} is deployed");
-        return Err(CommandError::refused(message)
-            .hint(hint!["commit them on a branch for a pull request: ", new_branch(session.clock.now())]));
-    }
-    if !args.yes {
-        crate::cli::ui::streams::write_stderr_verbatim(&output::preview(items));
-    }
-    output::note_unread_inputs(items);
-    output::note_guesses(items);
-
-    if !args.yes {
-        let branch =
-            checkout.branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |name| format!("branch {name}"));
-        let action = if args.no_commit {
-            format!("stages the edits of {}", plural(changed.len(), "workload"))
-        } else {
-            format!("makes {}", plural(changed.len(), "commit"))
-        };
-        let question = format!("This {action} on {branch} of {}.", git.root.display());
-        if !confirm_interruptibly(Prompt::new(question).warnings(output::unverified_reminder(&changed))).await? {
-            return Ok(false);
-        }
-    }
-    let mut branch = None;
-    if args.no_commit {
-        let command = chooser.stage_all(items).await?;
-        output::print(session, git, items, refused, None, String::new)?;
-        crate::cli::ui::streams::write_stderr_verbatim(&format!(
-            "the edits are staged; commit them first:\n  {command}\n"
-        ));
-    } else {
-        let commit_result = Box::pin(chooser.commit_all(items)).await;
-        let state = match commit_result {
-            Ok(()) => Box::pin(chooser.whole_branch(&checkout, items)).await,
-            Err(error) => Err(error),
-        };
-        // The commits that were made are listed even if a later one failed.
-        let known = state.as_ref().ok().and_then(Option::as_ref);
-        output::print(session, git, items, refused, known, || output::oneline_log(items, &args.subject_prefix))?;
-        branch = state?;
-    }
-    let committed = items.iter().filter_map(CommittedWorkload::of).collect::<Vec<_>>();
-    write_stderr(&admission::unless_objected(items, checkout.steps_for(branch.as_ref(), &committed, args)));
-    Ok(true)
+    Tools { timeout: args.render_timeout, is_offline: args.offline, ..tools_for(session).await }
 }
 
 fn parse_subject_prefix(text: &str) -> Result<String, String> {

@@ -20,9 +20,9 @@ use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{sanitize, wrap_hanging};
+use crate::repository::Placement;
 use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::git::Git;
-use crate::repository::{GuessedSource, Placement};
 use crate::workflows::branch::state::BranchState;
 
 /// The most names in a note.
@@ -79,7 +79,7 @@ impl CommitItem {
             "customResource": self.placement.custom_resource,
             "verified": self.placement.unverified().is_none(),
             "notVerifiedReason": self.placement.unverified(),
-            "notes": self.placement.notes(),
+            "notes": self.placement.unread,
             "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "alsoChanges": self.placement.also_changes(),
             "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),
@@ -174,18 +174,6 @@ pub(super) fn note_unread_inputs(items: &[CommitItem]) {
     }
 }
 
-/// Names the guessed sources, in one note for each kind.
-pub(super) fn note_guesses(items: &[CommitItem]) {
-    let mut by_flag = BTreeMap::<_, BTreeSet<_>>::new();
-    for GuessedSource { label, flag } in items.iter().filter_map(|item| item.placement.guessed_source.as_ref()) {
-        by_flag.entry(*flag).or_default().insert(sanitize(label));
-    }
-
-    for (flag, labels) in by_flag {
-        note(GuessedSource { label: name_list(labels, MAX_NAMES), flag }.note());
-    }
-}
-
 pub(super) fn note_operators(items: &[CommitItem]) {
     let edited = items.iter().filter(|item| !item.placement.changes.is_empty());
     let names = edited.filter_map(|item| item.placement.custom_resource.as_ref()).map(ToString::to_string);
@@ -228,11 +216,15 @@ pub(crate) fn preview(items: &[CommitItem]) -> String {
 
 /// All planned changes, as input for `git apply`.
 pub(crate) fn diff(items: &[CommitItem]) -> String {
+    diff_of(&items.iter().map(|item| &item.placement).collect::<Vec<_>>())
+}
+
+pub(super) fn diff_of(placements: &[&Placement]) -> String {
     // Later edits of a file include the earlier ones.
-    let files = items.iter().flat_map(|item| &item.placement.files).collect::<BTreeMap<_, _>>();
+    let files = placements.iter().flat_map(|placement| &placement.files).collect::<BTreeMap<_, _>>();
     let mut out = String::new();
     for (file, after) in files {
-        let first = items.iter().map(|item| &item.placement).find(|placement| placement.files.contains_key(file));
+        let first = placements.iter().find(|placement| placement.files.contains_key(file));
         let before = first.and_then(|placement| placement.original_files.get(file)).cloned();
         let old_path = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
         let before = before.unwrap_or_default();

@@ -23,7 +23,7 @@ use crate::render::commit_message::Review;
 use crate::render::term::text::{plural, sanitize};
 use crate::repository::git::Git;
 use crate::repository::git_revert::CommitRange;
-use crate::repository::{PlacementOptions, TakeOut};
+use crate::repository::{PlacementOptions, TakeOut, Undone};
 use crate::workflows::branch::reader::reverted::{MergedChange, MergedChanges};
 use crate::workflows::planner::ExpectedEdit;
 use crate::workflows::validated_values::WorkloadState;
@@ -107,7 +107,8 @@ impl Chooser<'_> {
         }
 
         let take_out = self.take_out_of(&revert, change, &reverted.range).await;
-        let planner = self.planner.allowing_followers(true).with_take_out(Some(take_out));
+        let undone = Undone { values: revert.rejected.clone(), source: change.assumed.clone() };
+        let planner = self.planner.allowing_followers(true).with_take_out(Some(take_out)).undoing(undone);
 
         let only_removes = revert.restored.is_empty();
         let new_pods = NewPods::after_update(live.reference.kind, live.update_scope, live.replicas);

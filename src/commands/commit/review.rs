@@ -109,6 +109,7 @@ impl Chooser<'_> {
         review.reasons = loaded.map_or_default(|loaded| loaded.comments.clone());
         let planner = self.take_out(present, &rejected).await;
         let planner = planner.with_file(file.clone()).allowing_followers(review.is_proposal);
+        let planner = if values.is_empty() && kept.is_empty() { planner.undoing(rejected.undone()) } else { planner };
         review.taken_out = rejected.reasons;
 
         let chooser = Chooser { planner: &planner, ..*self };

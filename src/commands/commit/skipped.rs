@@ -8,8 +8,8 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandError;
-use crate::repository::Question;
 use crate::repository::error::PlacementError;
+use crate::repository::{Question, SourceQuestion};
 use crate::workflows::planner::Refusal;
 
 /// The most workloads that a message names. JSON has all.
@@ -18,7 +18,8 @@ const MAX_NAMES: usize = 4;
 /// What several refusals may have in common.
 #[derive(PartialEq, Eq)]
 pub(super) enum Cause {
-    UnknownSource(Question),
+    UnknownSource(Box<SourceQuestion>),
+    NoCandidate(Question),
     /// With the change that would create a place for the values.
     NoPlace(String),
     /// The whole error. Many name no workload.
@@ -28,11 +29,14 @@ pub(super) enum Cause {
 impl Cause {
     /// `None` if its hint is for this workload alone.
     pub(super) fn of(Refusal { error, advice }: &Refusal) -> Option<Self> {
+        if let PlacementError::UnknownSource(question) = error {
+            return Some(Self::UnknownSource(question.clone()));
+        }
         if let Some(setup) = &advice.setup {
             return Some(Self::NoPlace(setup.clone()));
         }
         match &advice.question {
-            Some(question) => Some(Self::UnknownSource(question.clone())),
+            Some(question) => Some(Self::NoCandidate(question.clone())),
             None => advice.shared_with.is_none().then(|| Self::Error(Box::new(error.clone()))),
         }
     }
@@ -44,12 +48,23 @@ pub(super) struct Skipped<'a> {
     pub cause: Option<Cause>,
 }
 
+impl Skipped<'_> {
+    /// For the selected workload, also if its custom resource would be edited.
+    pub(super) fn question(&self) -> Option<SourceQuestion> {
+        let Some(Cause::UnknownSource(question)) = &self.cause else { return None };
+        Some(question.about(self.workload))
+    }
+}
+
 /// `selected`: the number of all workloads of the command.
 pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usize) -> Vec<Refused> {
+    let (unknown, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|one| matches!(one.cause, Some(Cause::UnknownSource(_))));
+
     let mut refused = Vec::new();
-    for mut group in by_cause(all) {
+    for mut group in by_cause(others) {
         let workloads = group.iter().map(|one| one.workload).collect::<Vec<_>>();
-        if let Some(Cause::UnknownSource(question)) = &group[0].cause {
+        if let Some(Cause::NoCandidate(question)) = &group[0].cause {
             let hint = chooser.declaring_hint(question, &workloads, workloads.len() == selected);
             for first in group.iter_mut().filter_map(|one| one.error.hints.first_mut()) {
                 first.clone_from(&hint);
@@ -69,6 +84,31 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
             chooser.session.suggest(hint.clone());
         }
         refused.extend(group.iter().map(|one| Refused::new(one.workload, &one.error)));
+    }
+    refused.extend(report_unknown(chooser, unknown));
+    refused
+}
+
+/// The first workload gets the commands for all of them, and each other one only its own.
+fn report_unknown(chooser: &Chooser<'_>, unknown: Vec<Skipped<'_>>) -> Vec<Refused> {
+    let questions = unknown.iter().filter_map(Skipped::question).collect::<Vec<_>>();
+    let Some(first) = unknown.first() else { return Vec::new() };
+    let names = name_list(unknown.iter().map(|one| workload_label(one.workload)), MAX_NAMES);
+    let verb = if unknown.len() == 1 { "is" } else { "are" };
+    warn(&[hint![format!("{names} {verb} skipped: "), first.error.message()]]);
+
+    let commands = chooser.answer_commands();
+    let mut refused = Vec::new();
+    for (index, Skipped { workload, mut error, .. }) in unknown.into_iter().enumerate() {
+        let asked = if index == 0 { &questions[..] } else { &questions[index..=index] };
+        let hints = commands.hints(&asked.iter().collect::<Vec<_>>());
+        let shown = hints.len().max(1);
+        error.hints.splice(..0, hints);
+
+        for hint in error.hints.iter().take(shown).filter(|_| index == 0) {
+            chooser.session.suggest(hint.clone());
+        }
+        refused.push(Refused::new(workload, &error));
     }
     refused
 }

@@ -1,24 +1,14 @@
-//! The flags that name a source: their paths, and the one release that they are meant for.
+//! The paths of the flags that name a source.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::CommitArgs;
 use crate::cli::args::values_path::parse_values_paths;
-use crate::cli::environment::signals::Signals;
 use crate::cli::environment::working_directory;
-use crate::cli::session::Session;
-use crate::cli::ui::streams::warn;
-use crate::core::base::name_list::name_list;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::repository::git::Git;
-use crate::repository::{CONFIG_FILE, Declaration, DeclaredRelease, Naming, PlacementOptions};
-use crate::workflows::planner::Planner;
-use crate::workflows::validated_values::WorkloadState;
-
-/// The most releases in a message.
-const MAX_NAMES: usize = 4;
+use crate::repository::{Declaration, DeclaredRelease, NAME, Naming, PlacementOptions};
 
 /// The path flags are relative to `--repo`; the returned paths are relative to the root of the work tree.
 pub(super) fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOptions> {
@@ -43,7 +33,7 @@ pub(super) fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<P
 
 fn chart_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<String> {
     let chart = existing_path(args, git, given)?;
-    if !git.root.join(&chart).join("Chart.yaml").is_file() {
+    if !chart.contains(NAME) && !git.root.join(&chart).join("Chart.yaml").is_file() {
         return Err(CommandError::usage(format!("{} has no Chart.yaml", given.display()))
             .hint("--chart takes the directory of a chart in the repository"));
     }
@@ -67,8 +57,11 @@ fn canonical_if_created(path: &Path) -> io::Result<PathBuf> {
     })
 }
 
+/// Of a pattern, only the expansions exist.
 fn existing_path(args: &CommitArgs, git: &Git, given: &Path) -> CommandResult<String> {
-    in_work_tree(git, given, working_directory().join(&args.repo).join(given).canonicalize())
+    let path = working_directory().join(&args.repo).join(given);
+    let is_pattern = given.to_string_lossy().contains(NAME);
+    in_work_tree(git, given, if is_pattern { canonical_if_created(&path) } else { path.canonicalize() })
 }
 
 fn in_work_tree(git: &Git, given: &Path, canonical: io::Result<PathBuf>) -> CommandResult<String> {
@@ -83,34 +76,4 @@ fn in_work_tree(git: &Git, given: &Path, canonical: io::Result<PathBuf>) -> Comm
             .hint("leave out the files that are outside the repository"));
     };
     Ok(inside.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/"))
-}
-
-/// Limits `--chart` and `--values-file` to the one release that they fit.
-pub(super) async fn for_one_release(
-    planner: Planner,
-    session: &Session,
-    selected: &[WorkloadState],
-    signals: &Signals,
-) -> CommandResult<Planner> {
-    if planner.dirty.iter().any(|file| file == CONFIG_FILE) {
-        warn(&[format!("{CONFIG_FILE} has uncommitted changes; commit it, so that every command reads its entries")]);
-    }
-    let options = planner.options();
-    if selected.len() < 2 || options.naming.values_file.is_none() && options.naming.declared_release().is_none() {
-        return Ok(planner);
-    }
-
-    let mut releases = BTreeMap::new();
-    for present in selected {
-        releases.insert(&present.reference, planner.fit_of(session, &present.reference, signals).await?);
-    }
-    let fitting = releases.values().filter(|fit| fit.is_source).map(|fit| &fit.release).collect::<BTreeSet<_>>();
-    if fitting.len() > 1 {
-        let message =
-            format!("--chart and --values-file describe one release, but fit {}", name_list(&fitting, MAX_NAMES));
-        return Err(CommandError::usage(message).hint("name the workloads of one release, as TYPE/NAME"));
-    }
-
-    let others = releases.iter().filter(|(_, fit)| fitting.first().is_some_and(|own| **own != fit.release));
-    Ok(planner.except_for(others.map(|(workload, _)| (*workload).clone()).collect()))
 }

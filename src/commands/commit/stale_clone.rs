@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::choice::{Choice, Chooser, evidence};
+use super::choice::{Choice, Chooser, evidence, undone_by_rollback};
 use crate::core::model::resources::{format_values, restrict_to_keys};
 use crate::core::model::suggestion::{command, hint, shell};
 use crate::core::review::Retraction;
@@ -90,7 +90,10 @@ impl Chooser<'_> {
         }
         let rejected = restrict_to_keys(&live.template, &restored.values);
         let evidence = evidence(present, &present.standing, Some(restored));
-        let Choice::Placed(item) = self.place(present, restored.values.clone(), evidence).await? else { return Ok(()) };
+        let undoer = Chooser { planner: &self.planner.undoing(undone_by_rollback(present)), ..*self };
+        let Choice::Placed(item) = undoer.place(present, restored.values.clone(), evidence).await? else {
+            return Ok(());
+        };
         if rejected.settings().any(|setting| item.placement.current.has(&setting))
             || self.source_history(present, &item, run.at).await?.has_had(&run, &rejected)
         {

@@ -23,7 +23,7 @@ use crate::core::review::{Action, Gate, Review};
 use crate::core::rollout::undo::Undo;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message;
-use crate::repository::TakeOut;
+use crate::repository::{TakeOut, Undone};
 use crate::workflows::branch::Reading;
 use crate::workflows::branch::reader::BranchSource;
 use crate::workflows::planner::{ExpectedEdit, Planner};
@@ -54,6 +54,10 @@ impl Rejections {
 }
 
 impl Rejected {
+    pub(super) fn undone(&self) -> Undone {
+        Undone { values: self.values.clone(), source: self.source.as_ref().and_then(|source| source.assumed.clone()) }
+    }
+
     /// The values to write: the old ones, and over them those that are `kept`.
     pub(super) fn goal(&self, kept: &ContainerResources, live: &WorkloadView) -> ContainerResources {
         let is_running = |setting: &Setting| live.template.contains_key(&setting.slot.container);
@@ -109,6 +113,7 @@ impl Chooser<'_> {
         }
         let values = rejected.goal(&standing.values(), live);
         let planner = self.take_out(present, &rejected).await;
+        let planner = if standing.values().is_empty() { planner.undoing(rejected.undone()) } else { planner };
 
         let mut evidence = evidence(present, &standing, standing.restored.as_ref());
         evidence.review = Some(commit_message::Review {

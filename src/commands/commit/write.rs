@@ -9,8 +9,8 @@ use crate::core::model::suggestion::Hint;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{EditSummary, prefixed};
 use crate::render::term::text::{plural, shell_quote};
-use crate::repository::Repository;
 use crate::repository::files::Edits;
+use crate::repository::{Repository, Undone};
 use crate::workflows::renderers::interrupted;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
@@ -31,7 +31,7 @@ impl Chooser<'_> {
                 .chain(item.sharers.iter().map(ToString::to_string))
                 .collect(),
             followers: placement.followers.clone(),
-            unread: placement.notes(),
+            unread: placement.unread.clone(),
             unsynced: placement.unsynced.iter().cloned().collect(),
         };
         item.evidence.message(&self.args.subject_prefix, &edit, self.session.connection.context.as_deref())
@@ -99,7 +99,10 @@ impl Chooser<'_> {
             let is_outdated = |(file, text): (&String, &String)| git.read(file).as_ref() != Some(text);
             if commits > 0 && item.placement.original_files.iter().any(is_outdated) {
                 let planner = planner.allowing_followers(!item.placement.also_changes().is_empty());
-                let planner = planner.sharing(item.sharers.clone(), self.args.allow_shared);
+                let mut planner = planner.sharing(item.sharers.clone(), self.args.allow_shared);
+                if item.placement.assumed.is_some() {
+                    planner = planner.undoing(Undone { source: item.placement.assumed.clone(), ..Undone::default() });
+                }
                 let placement = planner.place(session, &item.recommendation, signals).await?;
                 item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;
             }
@@ -122,7 +125,10 @@ impl Chooser<'_> {
     }
 
     /// Runs one commit to completion, and returns any signal that arrived meanwhile.
-    async fn commit_despite_signal(&self, planned: PlannedCommit<'_>) -> (CommandResult<Commit>, Option<i32>) {
+    pub(super) async fn commit_despite_signal(
+        &self,
+        planned: PlannedCommit<'_>,
+    ) -> (CommandResult<Commit>, Option<i32>) {
         let mut work = Box::pin(self.commit_or_undo(planned));
         tokio::select! {
             // If the signal also killed git, report the signal.

@@ -7,6 +7,7 @@ use crate::core::model::resources::{ContainerResources, Setting, contains_values
 use crate::core::record::journal::{Record, RunStarted, RunSummary};
 use crate::core::record::standing::source_history::SourceHistory;
 use crate::core::record::standing::{Restored, Standing, foreign_values};
+use crate::core::record::stored_text::commits::UNDOES;
 
 pub(crate) struct History<'a> {
     pub record: &'a Record,
@@ -107,5 +108,5 @@ pub(crate) fn run_marker(run: &RunStarted) -> String {
 
 /// Like [`run_marker`], for the commit that takes the run's values out again.
 pub(crate) fn undo_marker(run: &RunStarted) -> String {
-    format!("Undoes {}", run_marker(run))
+    format!("{UNDOES}{}", run_marker(run))
 }

@@ -1,6 +1,6 @@
-//! The check of a source that was guessed, because the workload's owner is neither readable nor declared.
+//! The check of a source that is the only candidate, while the workload's owner is neither readable nor declared.
 //!
-//! If the guess does not render the live resources, a change of resources in a values file that may feed the workload
+//! If it does not render the live resources, a change of resources in a values file that may feed the workload
 //! makes the source unreadable. So do the first resources in a values file with the workload's name.
 
 use serde_json::Value;
@@ -13,6 +13,7 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::files::is_kustomization;
 use crate::repository::saved::is_release;
+use crate::repository::site::Sited as _;
 use crate::repository::{CONFIG_FILE, Doubt, PlacementOptions, json};
 
 impl Comparison<'_> {
@@ -74,7 +75,8 @@ impl Comparison<'_> {
         }
         let subject = self.head.subject(self.query);
         let entry = RepositoryConfig::of(self.head.snapshot()).ok()?.releases.into_iter().find(|entry| {
-            entry.values_files.iter().any(|file| self.changed_files.contains(file)) && is_release(subject, entry)
+            let is_changed = entry.values_files.iter().any(|file| self.changed_files.contains(file));
+            is_changed && is_release(subject, entry) && !entry.site().is_elsewhere(subject.live)
         })?;
         let is_found = self.query.live.release.is_some() && self.base.read(self.query, None).is_ok();
         (!is_found).then(|| entry.label())

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{CommitFiles, SourceQuery};
 use crate::repository::error::PlacementError;
-use crate::repository::identify::Source;
-use crate::repository::json;
-use crate::repository::render::build::Build;
+use crate::repository::identify::names_namespace;
 
 impl CommitFiles {
     /// Whether the commit may have a source of the workload, for which nothing but the kind and name speaks.
@@ -36,13 +34,5 @@ impl CommitFiles {
     /// A release whose values come from `--set` has no source, but a deploy of its chart may still reach it.
     pub(crate) fn has_chart_of(&self, query: &SourceQuery) -> bool {
         query.live.release_name().is_some() && !self.subject(query).local_charts().is_empty()
-    }
-}
-
-fn names_namespace(source: &Source) -> bool {
-    match &source.resolved.leaf {
-        // kapr renders any other chart in the namespace of the workload that it looks for.
-        Build::Helm(helm) => helm.helmfile.is_some() || !source.pipeline.hops.is_empty(),
-        _ => source.rendered.as_ref().and_then(json::namespace).is_some(),
     }
 }

@@ -42,6 +42,7 @@ use super::error::PlacementError;
 use super::files::{Edits, Files, Snapshot, is_gotmpl};
 pub(crate) use super::identify::footprint::Footprint;
 use super::identify::footprint::{declared_owners, footprint, ownerless_candidates};
+use super::identify::unknown::Candidate;
 use super::identify::{Scope, Sought};
 use super::json::{self, JsonPath, string};
 use super::live::{LiveSource, OwnerKind};
@@ -49,14 +50,14 @@ use super::render::build::Build;
 use super::render::helm::user_values;
 use super::render::{Output, Renderer};
 use super::saved::named_source;
-use super::{NamedBy, PlacementOptions, followers};
+use super::{Answer, NamedBy, PlacementOptions, SourceQuestion, followers};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::OtherChange;
 use crate::manifest::path::{Segment, dotted, is_well_formed};
 use crate::repository::discovery::subject::Subject;
-use crate::repository::identify::{Source, follow, identify, pool_findings, select_among};
+use crate::repository::identify::{Source, follow, identify, select_among};
 
 /// The files of one commit. Its methods block while renderers run.
 #[derive(Debug)]
@@ -113,6 +114,12 @@ enum Content {
 }
 
 impl SourceQuery {
+    /// The same workload, with this candidate as its source.
+    pub(crate) fn assuming(&self, candidate: Pipeline) -> Self {
+        let options = PlacementOptions { naming: self.options.naming.assuming(candidate), ..self.options.clone() };
+        Self { options, ..self.clone() }
+    }
+
     /// The requests and limits of the live template.
     pub(crate) fn live_values(&self) -> ContainerResources {
         container_values(&self.live.workload)
@@ -155,10 +162,6 @@ impl CommitFiles {
         Ok(PlacementOptions { naming, allow_shared, ..PlacementOptions::default() })
     }
 
-    pub(crate) fn pool_findings(&mut self, selected: &[SourceQuery]) {
-        pool_findings(&mut self.catalog, selected);
-    }
-
     /// An owner in another cluster is known only from its declaration.
     pub(crate) fn synced(&self, query: &SourceQuery) -> Synced {
         let revisions = |owner: &Value| self.catalog.source_resolver.synced_revisions(owner);
@@ -198,8 +201,10 @@ impl CommitFiles {
                 .ok()
                 .and_then(|other| other.rendered);
             if rendered.is_some_and(|other| container_values(&other) != rendition.values) {
-                let origins = vec![rendition.source.pipeline.label(), pipeline.label()];
-                return Err(PlacementError::Ambiguous { workload, origins, files: Vec::new() });
+                let both = [&rendition.source.pipeline, pipeline].map(|one| {
+                    Candidate::uncompared(one.clone(), Some(Answer::of_path(snapshot.files, &one.root.label())))
+                });
+                return Err(SourceQuestion::new(sought.subject, both.into()).into());
             }
         }
         Ok(rendition)

@@ -24,7 +24,6 @@ use crate::repository::edit::documents::ParsedFiles;
 use crate::repository::files::{
     Edits, Files, Snapshot, ancestors, base_name, child, folder, is_kustomization, is_manifest,
 };
-use crate::repository::identify::Findings;
 use crate::repository::json::{self, string};
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::memo::Memo;
@@ -70,7 +69,6 @@ pub(crate) struct Catalog {
     pub random_fields: RandomFields,
     pub parsed_files: ParsedFiles,
     pub addressed_files: AddressedFiles,
-    pub findings: Findings,
     pub named_by_scripts: Memo<String, bool>,
     layouts: Memo<String, Layout>,
     pub source_resolver: SourceResolver,
@@ -102,7 +100,6 @@ impl Catalog {
             random_fields: RandomFields::default(),
             parsed_files: ParsedFiles::default(),
             addressed_files: AddressedFiles::default(),
-            findings: Findings::default(),
             named_by_scripts: Memo::default(),
             layouts: Memo::default(),
             source_resolver,

@@ -16,7 +16,7 @@ use crate::repository::live::GitOpsOwner;
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, HelmBuild};
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pipeline {
     pub root: Build,
     pub hops: Vec<Hop>,

@@ -27,12 +27,13 @@ use crate::repository::doubt::Doubts;
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
 use crate::repository::identify::Scope;
+use crate::repository::identify::unknown::Candidate;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::live::{LiveSource, OwnerKind};
 use crate::repository::readers::co_owners;
 use crate::repository::readers::trial::TrialEdit;
 use crate::repository::render::build::Build;
-use crate::repository::{CONFIG_FILE, GuessedSource, NamedBy, PlacementOptions, json};
+use crate::repository::{Answer, CONFIG_FILE, NamedBy, PlacementOptions, SourceQuestion, json};
 
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -53,10 +54,10 @@ pub struct Placement {
     pub(crate) ignore_rule: Option<IgnoreRule>,
     /// The directory that was rendered without the Argo CD plugin that deploys it.
     pub path_behind_plugin: Option<String>,
-    /// Names each input of the source that kapr cannot read, and a choice of source that it cannot prove.
+    /// Names each input of the source that kapr cannot read, and an entry of `.kapr.yaml` that it cannot use.
     pub unread: Vec<String>,
-    /// Set if the source only fits the cluster best among several.
-    pub(crate) guessed_source: Option<GuessedSource>,
+    /// The candidate that an undo has taken for the source.
+    pub(crate) assumed: Option<Pipeline>,
     /// All or part of the chart was not rendered.
     pub is_unrendered: bool,
     /// Other environments and workloads that change too, which `--allow-shared` permits.
@@ -198,7 +199,7 @@ impl Search<'_> {
             current,
             changes,
             unread: Vec::new(),
-            guessed_source: None,
+            assumed: None,
             doubts,
             path_behind_plugin: scope.subject.path_behind_plugin(leaf),
             is_unrendered: false,
@@ -323,8 +324,8 @@ impl Search<'_> {
         let container = name.to_owned();
         if scope.source.resolved.leaf.helmfile().is_none() && !scope.source.twins.is_empty() {
             let all = [&scope.source.pipeline].into_iter().chain(&scope.source.twins);
-            let (origins, files) = all.map(|pipeline| (pipeline.label(), pipeline.root.label())).unzip();
-            return PlacementError::Ambiguous { workload: scope.subject.workload.clone(), origins, files };
+            let all = all.map(|one| Candidate::uncompared(one.clone(), Some(Answer::File(one.root.label()))));
+            return SourceQuestion::new(scope.subject, all.collect()).into();
         }
         let sets_resources = |file: &String| {
             let text = scope.snapshot.masked_text(file).to_lowercase();

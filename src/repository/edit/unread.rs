@@ -6,7 +6,7 @@ use crate::repository::doubt::Doubt;
 use crate::repository::files::Edits;
 use crate::repository::identify::Scope;
 use crate::repository::identify::installed::had_live_resources;
-use crate::repository::{GuessedSource, json};
+use crate::repository::json;
 
 const MAY_OVERRIDE: &str = "whether it overrides the edit was not checked";
 
@@ -18,7 +18,7 @@ impl Placement {
         }
 
         unread.extend(scope.source.note.clone());
-        Self { unread, guessed_source: GuessedSource::of(scope.source), ..self }
+        Self { unread, ..self }
     }
 }
 

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::guess::unowned::unowned_pipelines;
+use super::unowned::{has_own_chart, unowned_pipelines};
+use super::values_files::{helm_build, possible_files};
 use super::{Sought, unrelated_repository};
 use crate::repository::Naming;
 use crate::repository::discovery::declaration::possible_builds;
 use crate::repository::discovery::owner::refers_to;
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::subject::Subject;
-use crate::repository::files::Snapshot;
+use crate::repository::files::{Snapshot, default_values};
 use crate::repository::json::{items, string};
 use crate::repository::render::build::Build;
 
@@ -54,13 +55,13 @@ pub(crate) fn declared_owners(subject: Subject<'_>, snapshot: Snapshot<'_>) -> V
 }
 
 /// The manifests and kustomizations among which a workload is sought if no owner points to its source. The builds of
-/// a chart are left out: they are guessed from the installed values, which a branch changes.
+/// a chart are left out: they depend on the installed values, which a branch changes.
 pub(crate) fn ownerless_candidates(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Pipeline> {
     if sought.subject.live.release_name().is_some() && naming.named_file().is_none() {
         return Vec::new();
     }
     let mut pipelines = if sought.subject.chain().pipelines(snapshot).is_empty() {
-        unowned_pipelines(sought, snapshot, naming)
+        unowned_pipelines(sought.subject, snapshot, naming)
     } else {
         Vec::new()
     };
@@ -77,10 +78,17 @@ pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nam
 
     let mut pipelines = subject.chain().pipelines(snapshot);
     let is_owner_known = subject.live.owner().is_some_and(|owner| subject.live.object(&owner).is_some());
-    if pipelines.is_empty() && (!is_owner_known || naming.names_source()) {
-        pipelines = unowned_pipelines(sought, snapshot, naming);
+    if let Some(assumed) = &naming.assumed {
+        pipelines = vec![assumed.clone()];
+    } else if pipelines.is_empty() && (!is_owner_known || naming.names_source()) {
+        pipelines = unowned_pipelines(sought.subject, snapshot, naming);
         pipelines.extend(pipelines_without_entry(sought, snapshot, naming, &pipelines));
         footprint.files.extend(subject.catalog.helmfiles.inputs.iter().cloned());
+        if has_own_chart(subject) && !has_values_file(snapshot, naming) {
+            footprint.files.extend(possible_files(subject, snapshot, naming).into_iter().map(str::to_owned));
+            let charts = subject.local_charts().into_iter().map(|chart| helm_build(subject, &default_values(chart)));
+            pipelines.extend(charts.map(Build::Helm).map(Pipeline::of));
+        }
     }
     let declared = naming.declared_release().map(|declared| possible_builds(subject, declared).swap_remove(0));
     pipelines.extend(declared.map(|helm| Pipeline::of(Build::Helm(helm))));
@@ -113,6 +121,15 @@ pub(crate) fn footprint(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nam
     footprint
 }
 
+/// Whether a declaration says which values the release has, and is not out of date.
+fn has_values_file(snapshot: Snapshot<'_>, naming: &Naming) -> bool {
+    match (naming.declared_release(), &naming.values_file) {
+        (Some(declared), _) => declared.chart.is_some() || declared.values_files.iter().any(|file| snapshot.has(file)),
+        (None, Some(file)) => snapshot.has(file),
+        (None, None) => naming.declared_environment().is_some(),
+    }
+}
+
 /// The further candidates, in case the file that `.kapr.yaml` names for the workload is no longer its source.
 fn pipelines_without_entry(
     sought: Sought<'_>,
@@ -124,7 +141,7 @@ fn pipelines_without_entry(
         return Vec::new();
     }
 
-    let mut pipelines = unowned_pipelines(sought, snapshot, &naming.without_source());
+    let mut pipelines = unowned_pipelines(sought.subject, snapshot, &naming.without_source());
     pipelines.retain(|pipeline| !known.contains(pipeline));
     pipelines
 }

@@ -2,15 +2,11 @@
 
 use serde_json::Value;
 
-use super::best_fit::naming_flag;
-use super::guess::deployed::{files_of, rendered_by};
-use super::guess::facts::contradictions;
-use super::guess::helmfile::possible_environments;
-use super::guess::release::installed_values;
-use super::guess::unowned::possible_values_files;
-use super::{Scope, Sought, Source};
+use super::deployed::{files_of, rendered_by};
+use super::facts::contradictions;
+use super::release::installed_values;
+use super::{Scope, Source};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::repository::Naming;
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::Doubt;
@@ -90,30 +86,6 @@ pub(crate) fn are_installed(subject: Subject<'_>, snapshot: Snapshot<'_>, values
         let has_all_keys = json::leaves(values).keys().all(|path| !json::get(installed.config, path).is_null());
         has_all_keys && contradictions(values, installed.config) == 0
     })
-}
-
-/// A release that `--set` has made equal to another environment leaves no trace, once Helm has dropped its revisions.
-pub(super) fn lookalike_note(
-    sought: Sought<'_>,
-    snapshot: Snapshot<'_>,
-    naming: &Naming,
-    leaf: &Build,
-) -> Option<String> {
-    let Build::Helm(helm) = leaf else { return None };
-    if naming.names_source() || sought.accepts_twins || sought.subject.live.owner().is_some() {
-        return None;
-    }
-
-    let installed = installed_values(sought.subject, snapshot)?;
-    let candidates = match helm.helmfile {
-        Some(_) => possible_environments(sought.subject, snapshot, naming).len(),
-        None => possible_values_files(sought.subject, naming, installed).len(),
-    };
-    let flag = naming_flag(leaf);
-    let chosen = leaf.label();
-    (candidates > 1).then(|| {
-    format!("only resources, replicas or tags single out {chosen}; if this cluster has another source, name it with {flag}")
-})
 }
 
 /// Whether Helm values have another quantity at a path than the installed ones.

@@ -1,34 +1,44 @@
 //! Which files deploy a workload. [`identify`] answers that for `commit`, `--from git`, the take-out and the undo.
 //!
-//! It applies the flags and `.kapr.yaml`, and leaves the rest to `guess/`, which compares the cluster with the deployed
-//! branch. A branch under review and a planned edit are not deployed, so it then only follows the source into them.
+//! kapr knows the source if a declaration names it, if an owner leads to exactly one, or if there is exactly one candidate
+//! and the cluster does not contradict it. Otherwise the result is a question. Resemblance only orders its answers.
 //!
-//! For example, `eu.yaml` and `us.yaml` differ only in resources, and the installed release has those of `eu.yaml`. That
-//! file stays the source after a branch has given it the resources of `us.yaml`.
+//! The candidates are those of the deployed branch. A branch under review and a planned edit are not deployed, so kapr
+//! only follows the source into them.
 //!
-//! The other files here answer what else needs `guess/`: which files a source may read (`footprint.rs`), what the
-//! installed values say about an edit (`installed.rs`), what to ask after a refusal (`question.rs`), and what to say about
-//! a guess (`best_fit.rs`).
+//! | step | files |
+//! |---|---|
+//! | list the candidates | `search.rs`, `candidates.rs`, `unowned.rs`, `bases.rs`, `values_files.rs`, `helmfile.rs` |
+//! | compare them with the cluster | `fit.rs`, `facts.rs`, `release.rs`, `deployed.rs` |
+//! | ask, and check the answer | `unknown.rs`, `offers.rs`, `answer.rs`, `verdict.rs` |
+//! | choose for an undo | `undone.rs` |
+//! | ask for a source that is no candidate | `question.rs` |
 
-pub(crate) mod best_fit;
+pub(crate) mod answer;
+mod bases;
+mod candidates;
+mod deployed;
+mod facts;
+mod fit;
 pub(crate) mod footprint;
-mod guess;
+mod helmfile;
 pub(crate) mod installed;
+pub(crate) mod offers;
 pub(crate) mod question;
+mod release;
+mod search;
 mod source;
+pub(crate) mod undone;
+pub(crate) mod unknown;
+mod unowned;
+mod values_files;
+pub(crate) mod verdict;
 
-use std::path::Path;
-
-pub(crate) use self::guess::candidates::select_among;
-pub(crate) use self::guess::declaration_check::Findings;
-use self::guess::helmfile::{check_environment, helmfile_candidates};
-use self::guess::misnamed::better_source_note;
-use self::guess::search::select;
-use self::guess::unowned::unowned_pipelines;
-use self::installed::lookalike_note;
+use self::answer::Answer;
+pub(crate) use self::candidates::{names_namespace, select_among};
+use self::search::select;
 pub(crate) use self::source::{Basis, Scope, Source};
-use super::committed::SourceQuery;
-use super::discovery::catalog::Catalog;
+use self::unknown::SourceQuestion;
 use super::discovery::pipeline::Pipeline;
 use super::discovery::subject::Subject;
 use super::doubt::Doubt;
@@ -42,13 +52,12 @@ use crate::repository::discovery::history::DeployHistory;
 use crate::repository::error::Absence;
 use crate::repository::live::GitOpsOwner;
 
-/// The workload whose source is sought, and the two things that the search overlooks.
+/// The workload whose source is sought.
 #[derive(Clone, Copy)]
 pub(crate) struct Sought<'a> {
     pub subject: Subject<'a>,
-    /// A file may have these in place of the installed resources, because an earlier `commit` has written them.
     pub desired: &'a ContainerResources,
-    /// Several sources may fit equally well, as `--allow-shared` permits.
+    /// One edit may change several candidates, as `--allow-shared` permits.
     pub accepts_twins: bool,
 }
 
@@ -79,7 +88,8 @@ pub(crate) fn identify(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Nami
     let history = DeployHistory::of(subject);
     let deployed = history.tip().edits;
     match choose_in(sought, snapshot, named, deployed) {
-        // The deployed branch may lack the source, or a correction of it. Its revisions still count as rivals.
+        Err(question @ PlacementError::UnknownSource(_)) => Err(question),
+        // The deployed branch may lack the source, or a correction of it.
         Err(_) if !deployed.is_empty() => choose_in(sought, snapshot, named, &Edits::new()),
         chosen => chosen,
     }
@@ -101,9 +111,7 @@ fn choose_in(
 ) -> Result<Source, PlacementError> {
     let then = Snapshot { edits: revision, ..snapshot };
     let mut chosen = choose(sought, then, naming)?;
-    chosen.note = lookalike_note(sought, then, &chosen.naming, &chosen.resolved.leaf)
-        .or_else(|| better_source_note(sought, then, &chosen))
-        .or_else(|| unused_entry_note(sought.subject, naming, &chosen));
+    chosen.note = unused_entry_note(sought.subject, naming, &chosen);
     if revision == snapshot.edits {
         return Ok(chosen);
     }
@@ -123,16 +131,17 @@ fn choose(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result
         // The saved file may be out of date. Its error is reported unless the search leaves a choice.
         return match select(sought, snapshot, naming) {
             Ok(source) => Ok(Source { alternative: Some(unnamed), ..source }),
-            Err(error) => search(sought, snapshot, &unnamed)
-                .map_err(|other| if matches!(other, PlacementError::Ambiguous { .. }) { other } else { error }),
+            Err(error) => search(sought, snapshot, &unnamed).map_err(|other| other.question_or(error)),
         };
     }
 
-    // Such an entry may be another cluster's, so it never breaks a tie.
+    // Such an entry may be another cluster's, so it counts only for the candidate that fits best.
     let is_environment_known = subject.live.owner().is_some() || subject.live.release.is_some();
     let entry = Naming { named_by: Some(NamedBy::Entry), ..naming.clone() };
     match search(sought, snapshot, &unnamed) {
-        Err(error @ PlacementError::Ambiguous { .. }) => Err(error),
+        Err(PlacementError::UnknownSource(question)) if !fits_best(subject, naming, &question) => {
+            Err(PlacementError::UnknownSource(question))
+        }
         Ok(source) if is_environment_known => Ok(Source { alternative: Some(entry), ..source }),
         Ok(source) if naming.values_paths.is_empty() && reads_named_file_in(subject, naming, &source) => Ok(source),
         _ => {
@@ -141,7 +150,17 @@ fn choose(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result
     }
 }
 
-/// For a guess that has taken the place of a saved file, which may be mistyped or out of date.
+fn fits_best(subject: Subject<'_>, naming: &Naming, question: &SourceQuestion) -> bool {
+    let [first, others @ ..] = &question.candidates[..] else { return false };
+    let resolved = first.pipeline.resolve(subject.catalog, Snapshot::unedited(&subject.catalog.files));
+    let files = resolved.map_or_default(|resolved| deployed::files_of(subject, &resolved));
+
+    let distance = |fit: &Option<fit::Fit>| fit.as_ref().map(fit::Fit::distance);
+    let has_equal = others.iter().any(|other| distance(&other.fit) == distance(&first.fit));
+    naming.named_file().is_some_and(|named| files.iter().any(|file| file == named)) && !has_equal
+}
+
+/// For the only candidate, if it has taken the place of a saved file, which may be mistyped or out of date.
 fn unused_entry_note(subject: Subject<'_>, naming: &Naming, chosen: &Source) -> Option<String> {
     let is_unused = naming.named_by == Some(NamedBy::Entry) && chosen.naming.named_by != naming.named_by;
     let path = naming.named_file().filter(|_| is_unused && !reads_named_file_in(subject, naming, chosen))?;
@@ -154,49 +173,19 @@ fn reads_named_file_in(subject: Subject<'_>, naming: &Naming, source: &Source) -
     naming.named_file().is_some_and(reads)
 }
 
-/// The overlays that are saved for the other workloads of the namespace break a tie, and confirm or contradict a guess.
+/// An overlay that is saved for another workload of the namespace answers the question too, unless it is refuted.
 fn search(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Result<Source, PlacementError> {
     let selected = select(sought, snapshot, naming);
-    if naming.saved_overlays.is_empty() {
-        return selected;
-    }
+    let Err(PlacementError::UnknownSource(question)) = &selected else { return selected };
 
-    match selected {
-        Err(PlacementError::Ambiguous { ref origins, .. }) => {
-            let mut fitting = saved_sources(sought, snapshot, naming);
-            fitting.retain(|source| origins.contains(&source.pipeline.label()));
-            fitting.dedup_by(|one, other| one.pipeline == other.pipeline);
+    let saved = naming.saved_overlays.iter().map(|path| Answer::of_path(snapshot.files, path));
+    let mut named = saved.filter_map(|answer| question.selected_by(&answer)).collect::<Vec<_>>();
+    named.sort_by_cached_key(|candidate| candidate.pipeline.label());
+    named.dedup();
 
-            fitting.pop().filter(|_| fitting.is_empty()).map_or(selected, Ok)
-        }
-        Ok(guess) if guess.is_best_of_several && sought.subject.live.is_unmanaged() => {
-            Ok(compare_with_saved(sought, snapshot, naming, guess))
-        }
-        _ => selected,
-    }
-}
-
-fn compare_with_saved(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, guess: Source) -> Source {
-    // Each application may have an entry, and few of them can have this workload.
-    let candidates = unowned_pipelines(sought, snapshot, naming).iter().map(Pipeline::label).collect::<Vec<_>>();
-    let mut related = naming.clone();
-    related.saved_overlays.retain(|path| candidates.iter().any(|label| Path::new(label).starts_with(path)));
-
-    let mut declared = saved_sources(sought, snapshot, &related);
-    declared.retain(|source| !source.is_best_of_several);
-    if declared.iter().any(|source| source.pipeline == guess.pipeline) {
-        return Source { is_best_of_several: false, ..guess };
-    }
-    guess.doubted(declared.first().map(|source| Doubt::DeclaredForNeighbor { other: source.pipeline.label() }))
-}
-
-/// The workload's source in each overlay that is saved for its namespace.
-fn saved_sources(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<Source> {
-    let sources = naming.saved_overlays.iter().filter_map(|path| {
-        let overlay = Naming { file: Some(path.clone()), ..naming.clone() };
-        select(sought.without_twins(), snapshot, &overlay).ok()
-    });
-    sources.collect()
+    let [only] = named[..] else { return selected };
+    let Some(answer) = only.answer.as_ref().filter(|_| !only.is_refuted) else { return selected };
+    select(sought, snapshot, &Naming { file: answer.naming().file, ..naming.clone() })
 }
 
 /// The source that `earlier` was at another commit, whose branch may have moved it or changed its owner.
@@ -243,24 +232,4 @@ pub(crate) fn with_source<T>(
         let Some(alternative) = &source.alternative else { return Err(error) };
         identify(sought, snapshot, alternative).and_then(|other| edit(&other)).map_err(|_| error)
     })
-}
-
-/// Compares each workload with its declaration, and lets all of them rely on the result. Call it before any is placed.
-pub(crate) fn pool_findings(catalog: &mut Catalog, selected: &[SourceQuery]) {
-    let checkout = Snapshot::unedited(&catalog.files);
-    for query @ SourceQuery { workload, live, options } in selected {
-        let subject = Subject { catalog, workload, live };
-        let Ok(naming) = named_source(subject, checkout, &options.naming) else { continue };
-        let sought = Sought { subject, desired: &query.live_values(), accepts_twins: options.allow_shared };
-
-        // The placement reports a failure. Installed values are the same for all workloads of a release.
-        for snapshot in [DeployHistory::of(subject).tip(), checkout] {
-            if naming.declared_environment().is_some() {
-                let _ = check_environment(subject, snapshot, &naming, helmfile_candidates(subject, snapshot, &naming));
-            } else if naming.names_chart() && live.release.is_none() {
-                let _ = select(sought, snapshot, &naming);
-            }
-        }
-    }
-    catalog.findings.pool();
 }

@@ -1,24 +1,15 @@
-//! What kapr asks the user if no fact identifies a workload's source. It offers no answer that a fact contradicts.
+//! What kapr asks the user if it has found no candidate, or cannot verify an edit of the only one.
 
-use std::collections::BTreeSet;
-
-use super::guess::deployed::{lasting_mismatch, workload_mismatch};
-use super::guess::helmfile::{possible_environments, select_in_helmfiles};
-use super::guess::layers::only_layers;
-use super::guess::search::select;
+use super::answer::or_root;
+use super::helmfile::{environments, select_in_helmfiles};
+use super::search::select;
 use super::{Basis, Sought};
 use crate::repository::Naming;
 use crate::repository::discovery::history::DeployHistory;
-use crate::repository::discovery::subject::Subject;
-use crate::repository::saved::release_identity;
-
-use super::guess::facts::{Remaining, rule_out};
-use crate::repository::discovery::pipeline::Pipeline;
-use crate::repository::error::{Absence, PlacementError};
+use crate::repository::error::PlacementError;
 use crate::repository::files::Snapshot;
-use crate::repository::live::GitOpsOwner;
-use crate::repository::prefer::prefer;
 use crate::repository::render::build::Build;
+use crate::repository::saved::release_identity;
 
 /// One answer serves all workloads with an equal question.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,11 +21,9 @@ pub enum Question {
         release: String,
         /// The charts in the repository that may be its own.
         charts: Vec<String>,
-        /// The files in Helm's order, if the installed values identify them.
-        values_files: Vec<String>,
     },
-    /// Which manifest, overlay or declaration of the owner is this cluster's? `choices` may lack it.
-    File { owner: Option<GitOpsOwner>, choices: Vec<String> },
+    /// Is this overlay what the cluster deploys?
+    File { path: String },
     /// May kapr edit this directory, although its plugin may set the resources?
     BehindPlugin { path: String },
 }
@@ -48,7 +37,7 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
     let subject = sought.subject;
     if let Some(chart) = subject.chart_behind_plugin().filter(|_| !naming.names_source()) {
         let release = release_identity(subject, None).qualified_name();
-        return Some(Question::Release { release, charts: vec![chart], values_files: Vec::new() });
+        return Some(Question::Release { release, charts: vec![chart] });
     }
 
     if matches!(error, PlacementError::Unrenderable { .. })
@@ -65,93 +54,40 @@ fn question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming, error: 
         return confirming_question(sought, snapshot, naming);
     }
 
-    let files = match error {
-        PlacementError::Ambiguous { files, .. } => files.clone(),
-        _ if naming.names_source() => return None,
-        PlacementError::Absent { cause: Absence::NotRendered { .. }, .. } | PlacementError::Unrenderable { .. }
-            if !subject.chain().pipelines(snapshot).is_empty() =>
-        {
-            return None;
+    match error {
+        _ if naming.names_source() || !subject.chain().pipelines(snapshot).is_empty() => None,
+        PlacementError::Absent { .. } | PlacementError::Unrenderable { .. } | PlacementError::Unconfirmed { .. } => {
+            if subject.helmfile_releases().is_empty() {
+                release_question(sought)
+            } else {
+                Some(Question::Environment { choices: environments(subject) })
+            }
         }
-        PlacementError::Absent { .. }
-        | PlacementError::Unrenderable { .. }
-        | PlacementError::SplitValues { .. }
-        | PlacementError::OtherEnvironment { .. }
-        | PlacementError::Unconfirmed { .. } => Vec::new(),
-        _ => return None,
-    };
-
-    let owner = subject.live.owner();
-    let has_rivals = matches!(error, PlacementError::Ambiguous { .. } | PlacementError::Unconfirmed { .. });
-    if !subject.chain().pipelines(snapshot).is_empty() {
-        return has_rivals.then_some(Question::File { owner, choices: files });
+        _ => None,
     }
-    if !subject.helmfile_releases().is_empty() {
-        let choices = possible_environments(subject, snapshot, naming);
-        // One environment may stand for several, through a variable in a path.
-        let is_within_one = choices.len() == 1 && !files.is_empty();
-        return Some(if is_within_one {
-            Question::File { owner, choices: files }
-        } else {
-            Question::Environment { choices }
-        });
-    }
-    if has_rivals && !subject.live.is_installed_by_helm() && !subject.definitions().is_empty() {
-        return Some(Question::File { owner, choices: possible_manifests(subject, snapshot) });
-    }
-    release_question(sought, snapshot)
 }
 
-/// The values files of the workload's Helmfile release. Those of an environment that a fact contradicts would mislead.
-pub(crate) fn helmfile_values_files(
-    sought: Sought<'_>,
-    snapshot: Snapshot<'_>,
-    naming: &Naming,
-    error: &PlacementError,
-) -> Vec<String> {
+/// The values files of the workload's Helmfile release, if that is known.
+pub(crate) fn helmfile_values_files(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Vec<String> {
     let selected = select_in_helmfiles(sought, snapshot, naming).and_then(Result::ok);
     let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
-    let possible = possible_environments(sought.subject, snapshot, naming);
+    let own = sought.subject.helmfile_releases().into_iter().find(|release| id.is_some_and(|id| release.is(id)));
 
-    let mut own = sought.subject.helmfile_releases();
-    own.retain(|release| id.map_or_else(|| possible.contains(&release.environment.name), |id| release.is(id)));
-    prefer(
-        &mut own,
-        |release| matches!(error, PlacementError::Unconfirmed { origin, .. } if *origin == release.label()),
-    );
-
-    let mut all = Vec::new();
-    for release in own {
-        let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
-        all.extend(files.filter(|file| !all.contains(file)).collect::<Vec<_>>());
-    }
-    all
+    own.map_or_default(|own| own.values_files().map(str::to_owned).chain([own.environment.root.clone()]).collect())
 }
 
-/// For a source that kapr has found without its owner, if a declaration would remove every doubt.
+/// For the only candidate of a workload whose owner kapr cannot follow, if a declaration would remove every doubt.
 fn confirming_question(sought: Sought<'_>, snapshot: Snapshot<'_>, naming: &Naming) -> Option<Question> {
-    let guessed = select(sought, snapshot, naming)
-        .ok()
-        .filter(|source| source.basis == Basis::Guess && !source.doubts.is_empty())?;
+    let only = select(sought, snapshot, naming).ok();
+    let only = only.filter(|source| source.basis == Basis::OnlyCandidate && !source.doubts.is_empty())?;
 
-    if guessed.doubts.only(|doubt| !doubt.is_about_rival()).is_empty() {
-        return match &guessed.resolved.leaf {
-            Build::Helm(helm) if helm.helmfile.is_some() => Some(Question::Environment { choices: Vec::new() }),
-            Build::Helm(_) => release_question(sought, snapshot),
-            _ => Some(Question::File { owner: None, choices: Vec::new() }),
-        };
-    }
-
-    let path = guessed.pipeline.root.label();
-    let with_flag = Naming { file: Some(path.clone()), ..naming.clone() };
-    let named = select(sought, snapshot, &with_flag).ok()?;
+    let path = only.pipeline.root.label();
+    let named = select(sought, snapshot, &Naming { file: Some(path.clone()), ..naming.clone() }).ok()?;
     let is_overlay = matches!(named.resolved.leaf, Build::Manifests(_));
-    (is_overlay && named.doubts.is_empty())
-        .then(|| Question::File { owner: sought.subject.live.owner(), choices: vec![path] })
+    (is_overlay && named.doubts.is_empty()).then_some(Question::File { path })
 }
 
-fn release_question(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<Question> {
-    let subject = sought.subject;
+fn release_question(Sought { subject, .. }: Sought<'_>) -> Option<Question> {
     let mut charts = subject.local_charts();
     // Argo CD leaves no trace of a chart that sets no label.
     if subject.live.release.is_none() && subject.live.chart_label().is_none() && subject.live.owner().is_some() {
@@ -161,35 +97,6 @@ fn release_question(sought: Sought<'_>, snapshot: Snapshot<'_>) -> Option<Questi
         return None;
     }
 
-    Some(Question::Release {
-        release: release_identity(subject, None).qualified_name(),
-        charts: charts.into_iter().map(|chart| if chart.is_empty() { "." } else { chart }.to_owned()).collect(),
-        values_files: only_layers(sought, snapshot).unwrap_or_default(),
-    })
-}
-
-/// The manifests and kustomizations that render the workload. A base counts too, because it may have been applied.
-fn possible_manifests(subject: Subject<'_>, snapshot: Snapshot<'_>) -> Vec<String> {
-    let catalog = subject.catalog;
-    let definitions = subject.definitions().into_iter();
-    let all = definitions.flat_map(|file| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file)));
-
-    let mut rendered = Vec::new();
-    let mut unknown = Vec::new();
-    for file in all.collect::<BTreeSet<_>>() {
-        let output = catalog.renderer.render(snapshot, &Build::of_file(&file), None);
-        let pipeline = Pipeline::of(Build::of_file(&file));
-        let inputs = catalog.inputs(&pipeline.root).ordered.clone();
-        if output.incomplete_reason.is_some() {
-            unknown.push(file);
-        } else if let Some(mismatch) =
-            lasting_mismatch(subject, snapshot, &inputs, |then| workload_mismatch(subject, then, &pipeline))
-        {
-            rendered.push((file, mismatch));
-        }
-    }
-    if rule_out(&mut rendered, |(_, mismatch)| mismatch.clone()) == Remaining::Contradicted {
-        rendered.clear();
-    }
-    rendered.into_iter().map(|(file, _)| file).chain(unknown).collect()
+    let release = release_identity(subject, None).qualified_name();
+    Some(Question::Release { release, charts: charts.into_iter().map(or_root).collect() })
 }

@@ -3,23 +3,22 @@
 use serde_json::Value;
 
 use crate::repository::Naming;
-use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::{Pipeline, ResolvedPipeline};
 use crate::repository::discovery::subject::Subject;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::files::Snapshot;
-use crate::repository::revisions::coverage::Coverage;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Basis {
     /// Argo CD or Flux names the source.
     Owner,
-    /// The user has named a chart, values files or a helmfile environment, with flags or in `.kapr.yaml`.
+    /// The user has named a chart, values files or a helmfile environment, with flags or in `.kapr.yaml`. The
+    /// commits that an undo takes back count as the same.
     Declaration,
     /// The user has chosen it with `--file`, now or earlier.
     Flag,
-    /// It resembles the workload.
-    Guess,
+    /// Nothing else may be the source.
+    OnlyCandidate,
 }
 
 #[derive(Clone)]
@@ -31,9 +30,7 @@ pub(crate) struct Source {
     pub basis: Basis,
     /// Why the pipeline may not be the one that deploys the workload.
     pub doubts: Doubts,
-    /// Another source could have deployed the workload too, and this one only fits the cluster best.
-    pub is_best_of_several: bool,
-    /// What makes the choice weaker, without putting it in doubt.
+    /// Names an entry of `.kapr.yaml` that does not lead to the workload.
     pub note: Option<String>,
     /// Argo CD or Flux deploys it, whatever the basis, so scripts are not needed to tell what deploys the workload.
     pub is_named_by_owner: bool,
@@ -47,14 +44,14 @@ pub(crate) struct Source {
 
 impl Basis {
     pub(super) const fn of(naming: &Naming, is_named_by_owner: bool) -> Self {
-        if naming.names_chart() {
+        if naming.names_chart() || naming.assumed.is_some() {
             Self::Declaration
         } else if naming.file.is_some() {
             Self::Flag
         } else if is_named_by_owner {
             Self::Owner
         } else {
-            Self::Guess
+            Self::OnlyCandidate
         }
     }
 }
@@ -72,7 +69,6 @@ impl Source {
             rendered,
             basis: Basis::of(naming, false),
             doubts: Doubts::default(),
-            is_best_of_several: false,
             note: None,
             is_named_by_owner: false,
             twins: Vec::new(),
@@ -89,19 +85,6 @@ impl Source {
         Self { doubts: self.doubts.with(doubts), ..self }
     }
 
-    /// For a guess among several sources. No comparison proves it, so the output names it.
-    pub(super) fn best_of_several(self) -> Self {
-        Self { is_best_of_several: true, ..self }
-    }
-
-    /// Such a guess holds only if kapr has read every commit that may have been deployed.
-    pub(super) fn check_history(self, subject: Subject<'_>) -> Self {
-        match DeployHistory::of(subject).coverage() {
-            Coverage::Complete => self,
-            Coverage::Missing(missing) => self.doubted([Doubt::MissingHistory(missing)]),
-        }
-    }
-
     /// For a search that has narrowed its naming by itself.
     pub(super) fn chosen_with(self, naming: &Naming) -> Self {
         Self { basis: Basis::of(naming, self.is_named_by_owner), naming: naming.clone(), ..self }
@@ -112,7 +95,6 @@ impl Source {
         Self {
             basis: earlier.basis,
             doubts: earlier.doubts.clone(),
-            is_best_of_several: earlier.is_best_of_several,
             note: earlier.note.clone(),
             is_named_by_owner: earlier.is_named_by_owner,
             twins: earlier.twins.clone(),

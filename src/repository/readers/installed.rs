@@ -31,7 +31,7 @@ use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::live::{OtherRelease, ReleaseValues};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
-use crate::repository::saved::is_cluster;
+use crate::repository::site::Sited as _;
 
 /// What a release may have got from a file.
 pub(crate) struct Reading {
@@ -160,7 +160,7 @@ fn with_overrides(subject: Subject<'_>, release: &ReleaseValues, file: &str, val
     let history = DeployHistory::of(subject);
     let earlier = history.values_since(file, None);
     let with_its_keys = std::iter::once(values).chain(earlier.iter()).find(|given| release.has_all_keys_of(given));
-    let given = with_its_keys.or_else(|| history.recent_coverage().is_missing().then_some(values))?;
+    let given = with_its_keys.or_else(|| history.lacks_recent_commits().then_some(values))?;
 
     let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
     let reading = Reading { given: given.clone(), overridden };
@@ -184,11 +184,14 @@ fn is_given_other_files(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &
         subject.catalog.helmfiles.releases.iter().any(|one| {
             fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
         });
-    let is_declared = RepositoryConfig::of(snapshot).unwrap_or_default().releases.iter().any(|entry| {
-        let is_in_namespace = entry.namespace.as_ref().is_none_or(|own| *own == release.namespace);
-        let is_its_entry = entry.name == release.name && is_in_namespace && is_cluster(subject, entry.cluster.as_ref());
-        is_its_entry && (entry.chart.is_some() || entry.values_files != [file])
-    });
+    let entries = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
+    let names = [release.name.clone(), release.namespace.clone()];
+    let is_declared =
+        entries.iter().filter_map(|entry| entry.expanded(snapshot.files, &release.name, &names)).any(|entry| {
+            let is_in_namespace = entry.namespace.as_ref().is_none_or(|own| *own == release.namespace);
+            let is_its_entry = entry.name == release.name && is_in_namespace && entry.site().is_here(subject.live);
+            is_its_entry && (entry.chart.is_some() || entry.values_files != [file])
+        });
     is_of_helmfile || is_declared
 }
 

@@ -12,7 +12,8 @@ use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{child, default_values, is_kustomization};
 use crate::repository::identify::Scope;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
-use crate::repository::saved::{is_cluster, is_release};
+use crate::repository::saved::is_release;
+use crate::repository::site::Sited as _;
 
 /// A path with one of these words is named like an environment's values.
 const ENVIRONMENT_WORDS: [&str; 11] = [
@@ -34,7 +35,8 @@ pub(super) fn declared<'a>(Scope { subject, snapshot, source }: Scope<'a>, file:
     let Build::Helm(own) = &source.resolved.leaf else { return Vec::new() };
 
     let mut readers = Vec::new();
-    for entry in RepositoryConfig::of(snapshot).unwrap_or_default().releases {
+    let entries = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
+    for entry in entries.iter().filter_map(|entry| entry.expanded_for(subject)) {
         // One file alone does not say which keys its release reads.
         let is_only_file = entry.chart.is_none() && entry.values_files.len() == 1;
         let has_own_name = entry.name == own.release_name;
@@ -50,7 +52,7 @@ pub(super) fn declared<'a>(Scope { subject, snapshot, source }: Scope<'a>, file:
             continue;
         }
 
-        let is_elsewhere = subject.live.knows_cluster() && !is_cluster(subject, entry.cluster.as_ref());
+        let is_elsewhere = entry.site().is_elsewhere(subject.live);
         let is_own_release = is_release(subject, &entry);
         let relation = if is_own_release && !is_elsewhere {
             Relation::Same

@@ -16,7 +16,6 @@ use crate::manifest::path::json_documents;
 use crate::repository::discovery::owner::repository_name;
 use crate::repository::json::{items, string};
 use crate::repository::memo::Memo;
-use crate::repository::revisions::download::RemoteHistory;
 
 /// Keeps helm from changing the user's cache of repository indexes.
 const OWN_CACHE: &str = "--repository-cache=cache";
@@ -29,7 +28,6 @@ pub struct Downloads {
     charts: Memo<ChartSource, Result<Arc<Kept>, String>>,
     /// By the name of a chart.
     repositories: Memo<String, Vec<String>>,
-    pub(in crate::repository) history: RemoteHistory,
 }
 
 #[derive(Debug)]

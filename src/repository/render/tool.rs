@@ -69,8 +69,6 @@ pub struct Tools {
     pub timeout: Duration,
     /// Do not download charts, remote bases or git history.
     pub is_offline: bool,
-    /// Download the history that the clone lacks, once an old version of a file is needed.
-    pub fetches_history: bool,
     /// The files may be someone else's, so no other repository on this machine is read, and no plugin with unknown paths runs.
     pub is_untrusted: bool,
     /// Those of the cluster.
@@ -90,7 +88,6 @@ impl Default for Tools {
             helm,
             timeout: Duration::from_mins(1),
             is_offline: false,
-            fetches_history: false,
             is_untrusted: false,
             capabilities: Arc::default(),
             cancelled: Arc::default(),

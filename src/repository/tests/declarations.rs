@@ -31,8 +31,7 @@ pub(super) fn declare(tree: &mut WorkTree, last_file: &str) {
 #[ignore = "needs helm"]
 fn a_release_is_declared_once_for_all_commands() {
     let mut tree = central("env: {SITE: www}\n", "env: {SITE: test}\n");
-    let question =
-        Question::Release { release: "shop-prod".into(), charts: vec!["chart".into()], values_files: vec![] };
+    let question = Question::Release { release: "shop-prod".into(), charts: vec!["chart".into()] };
     assert_eq!(tree.advice().question, Some(question));
     let base = committed(&tree);
 
@@ -62,15 +61,15 @@ fn a_release_is_declared_once_for_all_commands() {
 }
 
 #[rstest]
-#[case::another_value("env: {SITE: www}\n", "env: {SITE: test}\n", "with env/prod.yaml")]
-#[case::a_missing_value("env: {SITE: www}\n", "{}\n", "with env/prod.yaml")]
-#[case::a_further_value("{}\n", "env: {SITE: test}\n", "without env/test.yaml")]
+#[case::another_value("env: {SITE: www}\n", "env: {SITE: test}\n", "env/prod.yaml")]
+#[case::a_missing_value("env: {SITE: www}\n", "{}\n", "env/prod.yaml")]
+#[case::a_further_value("{}\n", "env: {SITE: test}\n", "env/prod.yaml")]
 #[ignore = "needs helm"]
 fn another_environment_is_refused(#[case] prod: &str, #[case] test: &str, #[case] rival: &str) {
     let mut tree = central(prod, test);
     declare(&mut tree, "env/test.yaml");
-    let difference = format!("the live deployment/web differs in containers[app].env[SITE], and matches {rival}");
-    assert_eq!(tree.refusal(), format!("env/test.yaml is not this environment's source: {difference}"));
+    let difference = format!("the live deployment/web differs in env[SITE], and fits {rival}");
+    assert_eq!(tree.refusal(), format!("env/test.yaml may be another environment's source: {difference}"));
 }
 
 #[test]
@@ -93,15 +92,6 @@ fn a_declared_release_that_builds_on_this_one_is_another_environment() {
     assert_eq!(tree.refusal(), "editing env/prod.yaml would also change release shop-test (.kapr.yaml)");
 }
 
-#[rstest]
-#[case::identified("site: test\n", &["common.yaml", "prod.yaml"])]
-#[case::twins("site: www\n", &[])]
-fn the_files_of_a_release_are_suggested_only_if_its_values_identify_them(#[case] test: &str, #[case] want: &[&str]) {
-    let files = [("common.yaml", "team: a\nsite: none\n"), ("prod.yaml", "site: www\n"), ("test.yaml", test)];
-    let question = installed(&files, "team: a\nsite: www\nkey: secret\n").without_tools().advice().question;
-    assert!(matches!(&question, Some(Question::Release { values_files, .. }) if values_files == want), "{question:?}");
-}
-
 /// A helmfile with an optional file of secrets, and an optional file for each environment.
 pub(super) fn helmfile(files: &[(&str, &str)], config: &str) -> WorkTree {
     let helmfile = "environments: {test: {}, prod: {}}\n---\nreleases:\n- name: web\n  namespace: shop\n  chart: ./chart\n  \
@@ -111,7 +101,7 @@ pub(super) fn helmfile(files: &[(&str, &str)], config: &str) -> WorkTree {
 
 #[test]
 #[ignore = "needs helm"]
-fn values_from_outside_git_do_not_stop_the_choice() {
+fn values_from_outside_git_hide_no_difference() {
     let mut tree =
         helmfile(&[("prod.yaml", "site: www\n"), ("test.yaml", "site: test\n")], "{site: www, key: a, mail: b}");
     assert_eq!(tree.edit(&["prod.yaml"]).unverified(), None);
@@ -126,7 +116,7 @@ fn values_from_outside_git_do_not_stop_the_choice() {
 #[ignore = "needs helm"]
 fn an_environment_is_declared_once() {
     let mut tree = helmfile(&[("prod.yaml", "{}\n"), ("test.yaml", "{}\n")], "key: a\n");
-    assert!(matches!(tree.place(), Err(PlacementError::Ambiguous { .. })));
+    assert_eq!(tree.choices(), ["helmfile environment prod", "helmfile environment test"]);
     tree.options.naming.declaration = Some(Declaration::Environment("prod".to_owned()));
     tree.edit(&[CONFIG_FILE, "prod.yaml"]);
 

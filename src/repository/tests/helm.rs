@@ -272,7 +272,7 @@ fn a_choice_by_volatile_values_is_named(#[case] other: &str, #[case] notes: usiz
 fn a_hotfix_does_not_make_the_release_another_environment() {
     let mut tree = installed(&[("prod.yaml", "replicas: 9\n"), ("test.yaml", "replicas: 2\n")], "replicas: 2\n");
     tree.live.release.as_mut().unwrap()["earlier"] = json!([{"config": {"replicas": 9}}]);
-    assert!(matches!(tree.without_tools().place(), Err(PlacementError::Ambiguous { .. })));
+    assert_eq!(tree.without_tools().choices().len(), 2);
 }
 
 #[test]

@@ -133,7 +133,7 @@ fn environments_with_equal_values_need_a_flag() {
     let files = [("test.yaml", "# Test\n"), ("prod.yaml", "# Production\n")];
     let mut tree = tree("['{{ .Environment.Name }}.yaml']", &files, "");
     assert!(tree.refusal().contains("matches several sources: release web in environment prod"));
-    assert_eq!(tree.advice().question, Some(Question::Environment { choices: vec!["prod".into(), "test".into()] }));
+    assert_eq!(tree.choices()[..2], ["helmfile environment prod", "helmfile environment test"]);
     tree.options.allow_shared = true;
     assert_eq!(tree.place().unwrap().files.keys().collect::<Vec<_>>(), ["chart/values.yaml"]);
     tree.options = PlacementOptions::default();

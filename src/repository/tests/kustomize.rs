@@ -116,8 +116,7 @@ fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] fiel
     let kustomization = format!("resources: [../base]\n{fields}");
     let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &kustomization)]);
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
-    assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
-    assert_eq!(tree.choices()[0], "base/kustomization.yaml");
+    assert_eq!(tree.choices(), ["prod", "base"]);
     tree.options.naming.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
     (tree.live.workload, tree.options.naming.file) = (render_prod(&tree).remove(0), None);
@@ -195,11 +194,8 @@ fn a_base_that_may_have_been_applied_directly_is_advised() {
     let overlay = "resources: [../base]\nimages: [{name: web, newTag: v2}]\n";
     let mut tree = WorkTree::new(&BASE).with(&[("eu/kustomization.yaml", overlay), ("us/kustomization.yaml", overlay)]);
     tree.live.workload = json_documents(WEB).remove(0);
-    tree.options.naming.file = Some(tree.choices().remove(0));
-    assert_eq!(
-        (tree.options.naming.file.as_deref(), tree.options.allow_shared),
-        (Some("base/kustomization.yaml"), false)
-    );
+    tree.options.naming.file = tree.choices().pop();
+    assert_eq!((tree.options.naming.file.as_deref(), tree.options.allow_shared), (Some("base"), false));
     assert_eq!(Vec::from_iter(tree.advice().shared_with.unwrap()), ["eu/kustomization.yaml", "us/kustomization.yaml"]);
 }
 

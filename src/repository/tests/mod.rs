@@ -2,7 +2,7 @@
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod ahead;
-mod by_hand;
+mod asking;
 mod chain;
 mod committed;
 mod confinement;
@@ -10,23 +10,18 @@ mod consumers;
 mod controllers;
 mod custom_resources;
 mod declarations;
-mod deployed;
-mod deployed_sizes;
 mod downloads;
-mod earlier_templates;
-mod followed;
 mod followers;
-mod forks;
 mod generators;
-mod guessed_sources;
 mod helm;
 mod helm_charts;
 mod helmfile;
+mod history;
 mod kustomize;
 mod lineage;
 mod loops;
-mod misnamed;
 mod new_places;
+mod offers;
 mod orders;
 mod own_layer;
 mod owned_scripts;
@@ -38,11 +33,8 @@ mod remote_charts;
 mod render_cache;
 mod saved_overlays;
 mod setups;
-mod shallow;
 mod shared_paths;
-mod sizes;
 mod sparse_values;
-mod stale;
 mod values_from;
 mod without_tools;
 
@@ -52,6 +44,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::committed::SourceQuery;
 use super::*;
 use crate::core::model::workload::WorkloadKind;
 use crate::core::testing::containers;
@@ -90,7 +83,7 @@ struct WorkTree {
     remotes: Vec<String>,
     options: PlacementOptions,
     workload_name: &'static str,
-    remote: git_commits::MainRemote,
+    default_branch: Option<git_commits::RemoteBranch>,
 }
 
 impl WorkTree {
@@ -98,8 +91,7 @@ impl WorkTree {
         let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
         let directory = tempfile::tempdir().unwrap();
-        let remote = git_commits::MainRemote { name: "origin".to_owned(), ..Default::default() };
-        Self { directory, names, tools, live, remotes, options, workload_name: "web", remote }.with(files)
+        Self { directory, names, tools, live, remotes, options, workload_name: "web", default_branch: None }.with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -167,7 +159,7 @@ impl WorkTree {
         files.revisions = revisions::Revisions::new(
             self.directory.path(),
             has_history.then(|| "HEAD".to_owned()),
-            self.remote.clone(),
+            self.default_branch.clone(),
         );
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload =
@@ -185,24 +177,70 @@ impl WorkTree {
         )
     }
 
+    fn query(&self, naming: Naming) -> SourceQuery {
+        let options = PlacementOptions { naming, ..self.options.clone() };
+        SourceQuery { workload: self.request().1, live: self.live.clone(), options }
+    }
+
+    /// If kapr asks for the source of a workload without an owner, the user has given the first answer on an earlier day.
+    fn answered(&self, repository: &Repository) -> PlacementOptions {
+        let mut options = self.options.clone();
+        if let Err(PlacementError::UnknownSource(question)) = self.identify()
+            && self.live.owner().is_none()
+            && let Some(offer) = identify::offers::offers(&[&question]).first()
+        {
+            let mut config = repository.config().unwrap();
+            repository.declare(&mut config, &self.query(offer.answer.naming()), true);
+            options.naming.unsaved = Some(Arc::new(config));
+        }
+        options
+    }
+
+    /// Checks and saves the flags as `commit` does.
     fn place(&self) -> Result<Placement, PlacementError> {
+        let (mut repository, workload, desired) = self.request();
+        let mut saved = None;
+        if self.options.naming.names_source() {
+            let query = self.query(self.options.naming.clone());
+            if let Verdict::Refuted(error) = repository.judge(&query).verdict {
+                return Err(error);
+            }
+            let mut config = repository.config()?;
+            repository.declare(&mut config, &query, false);
+            saved = repository.set_config(&config)?;
+        }
+
+        let mut placement = repository.place(&workload, &self.live, &desired, &self.answered(&repository))?;
+        placement.files.extend(saved.map_or_default(|saved| saved.files));
+        Ok(placement)
+    }
+
+    /// Before any answer.
+    #[track_caller]
+    fn first_advice(&self) -> Advice {
         let (repository, workload, desired) = self.request();
-        repository.place(&workload, &self.live, &desired, &self.options)
+        let error = repository.place(&workload, &self.live, &desired, &self.options).unwrap_err();
+        repository.advise(&workload, &self.live, &desired, &self.options, &error)
     }
 
     #[track_caller]
     fn advice(&self) -> Advice {
         let (repository, workload, desired) = self.request();
-        repository.advise(&workload, &self.live, &desired, &self.options, &self.place().unwrap_err())
+        repository.advise(&workload, &self.live, &desired, &self.answered(&repository), &self.place().unwrap_err())
     }
 
-    /// What the refusal offers for `--file`.
+    #[track_caller]
+    fn question(&self) -> SourceQuestion {
+        match self.identify() {
+            Err(PlacementError::UnknownSource(question)) => *question,
+            other => panic!("{:?}", other.map(|source| source.pipeline.label())),
+        }
+    }
+
+    /// The answers that kapr offers.
     #[track_caller]
     fn choices(&self) -> Vec<String> {
-        match self.advice().question {
-            Some(Question::File { choices, .. }) => choices,
-            other => panic!("{other:?}"),
-        }
+        identify::offers::offers(&[&self.question()]).iter().map(|offer| offer.answer.to_string()).collect()
     }
 
     #[track_caller]

@@ -5,7 +5,6 @@ use rstest::rstest;
 use super::declarations::{central, declare};
 use super::helm::{BLOCK, template};
 use super::*;
-use crate::repository::committed::SourceQuery;
 
 /// What happens to each workload, by its name.
 type Results = BTreeMap<&'static str, Result<Vec<String>, PlacementError>>;
@@ -13,13 +12,6 @@ type Results = BTreeMap<&'static str, Result<Vec<String>, PlacementError>>;
 fn place_in_order(tree: &WorkTree, live: &[(&'static str, LiveSource)]) -> Results {
     let (mut repository, web, desired) = tree.request();
     let named = |name: &str| WorkloadRef { name: name.to_owned(), ..web.clone() };
-
-    let selected = live.iter().map(|(name, live)| SourceQuery {
-        workload: named(name),
-        live: live.clone(),
-        options: tree.options.clone(),
-    });
-    repository.pool_findings(&selected.collect::<Vec<_>>());
 
     let mut results = Results::new();
     for (name, live) in live {
@@ -54,22 +46,13 @@ fn the_declaration_of_this_environment_serves_all_workloads(#[values(false, true
 }
 
 #[rstest]
-#[ignore = "needs helm"]
-fn the_declaration_of_another_environment_is_refused(#[values(false, true)] is_reversed: bool) {
-    let (tree, mut live) = release_of_two("env/test.yaml");
-    live.rotate_left(is_reversed.into());
-
-    let results = place_in_order(&tree, &live);
-    assert!(results.values().all(|one| matches!(one, Err(PlacementError::OtherEnvironment { .. }))), "{results:?}");
-}
-
-#[rstest]
 #[ignore = "needs kubectl"]
 fn each_workload_of_a_shared_base_gets_a_patch(#[values(false, true)] is_reversed: bool) {
     let tree = WorkTree::new(&BASE).with(&[
         ("base/web.yaml", &[WEB, &WEB.replace("web", "worker")].join("---\n")),
         ("prod/kustomization.yaml", "resources: [../base]\nnamespace: shop\n"),
         ("test/kustomization.yaml", "resources: [../base]\nnamespace: test\n"),
+        (CONFIG_FILE, "overlays: [{namespace: shop, path: prod}]\n"),
     ]);
     let mut live = ["web", "worker"].map(|name| (name, tree.live.clone()));
     live.rotate_left(is_reversed.into());

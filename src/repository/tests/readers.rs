@@ -2,9 +2,8 @@
 
 use rstest::rstest;
 
-use super::deployed::{AFTER, BEFORE, commit, git, publish};
 use super::helm::{BLOCK, installed, stored_release, template};
-use super::shallow::{shallow, without_remote};
+use super::history::{AFTER, BEFORE, commit, git, publish, shallow};
 use super::*;
 use crate::repository::live::{OtherRelease, ReleaseValues};
 
@@ -119,9 +118,8 @@ fn a_shallow_clone_may_hide_the_revision_that_a_release_has(#[case] own_file: &s
     commit(&mut tree, BEFORE, "prod.yaml", TWO_KEYS);
     commit(&mut tree, AFTER, "prod.yaml", THREE_KEYS);
 
-    let tree = shallow(tree);
     assert_eq!(tree.place().is_err(), is_shared);
-    assert_eq!(without_remote(tree).place().unwrap().unverified().is_some(), is_shared);
+    assert_eq!(shallow(tree).place().unwrap().unverified().is_some(), is_shared);
 }
 
 #[rstest]

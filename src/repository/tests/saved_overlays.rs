@@ -1,9 +1,7 @@
-//! What `--file` has chosen is saved for the cluster, unless kapr finds it by itself.
+//! What `--file` has chosen is saved for the cluster.
 
 use rstest::rstest;
 
-use super::by_hand::with_sizes_of_eu;
-use super::deployed::{LONG_BEFORE, manifests};
 use super::*;
 
 fn twins() -> WorkTree {
@@ -54,8 +52,8 @@ fn another_cluster_is_asked_and_told_about_the_entry() {
 
     assert_eq!(tree.choices(), ["eu/all.yaml", "us/all.yaml"]);
     assert_eq!(
-        tree.advice().unmatched_entries,
-        ["the entry for eu in .kapr.yaml is for another cluster than this one (us-1)"]
+        tree.first_advice().unmatched_entries,
+        ["the entry for eu in .kapr.yaml is for another cluster than this one"]
     );
 }
 
@@ -65,14 +63,17 @@ fn an_entry_that_is_out_of_date_leads_to_the_question() {
     tree.put(CONFIG_FILE, "overlays: [{namespace: shop, workload: deployment/web, path: gone}]\n");
 
     assert_eq!(tree.choices(), ["eu/all.yaml", "us/all.yaml"]);
-    assert_eq!(tree.advice().unmatched_entries, ["the entry for gone in .kapr.yaml does not lead to deployment/web"]);
+    assert_eq!(
+        tree.first_advice().unmatched_entries,
+        ["the entry for gone in .kapr.yaml does not lead to deployment/web"]
+    );
 }
 
 #[test]
-fn a_source_that_kapr_finds_is_not_saved() {
+fn the_only_candidate_is_saved_too() {
     let mut tree = WorkTree::new(&[("eu/web.yaml", WEB)]).without_tools();
     tree.options.naming.file = Some("eu".to_owned());
-    tree.edit(&["eu/web.yaml"]);
+    tree.edit(&[CONFIG_FILE, "eu/web.yaml"]);
 }
 
 #[test]
@@ -86,18 +87,33 @@ fn a_saved_path_must_stay_in_the_repository() {
 #[case::mistyped("ue", &["the entry for ue in .kapr.yaml does not lead to deployment/web, so kapr has chosen us/web.yaml"])]
 #[case::correct("us", &[])]
 fn an_entry_that_kapr_cannot_follow_is_named(#[case] path: &str, #[case] notes: &[&str]) {
-    let mut tree = manifests(LONG_BEFORE);
+    let mut tree = WorkTree::new(&[("us/web.yaml", WEB)]).without_tools();
     tree.put(CONFIG_FILE, &format!("overlays: [{{namespace: shop, workload: deployment/web, path: {path}}}]\n"));
 
-    assert_eq!(tree.place().unwrap().notes(), notes);
+    assert_eq!(tree.place().unwrap().unread, notes);
 }
 
 #[test]
-fn a_doubted_guess_in_place_of_an_entry_leads_to_the_question() {
-    let mut tree = with_sizes_of_eu();
-    tree.options.strict = true;
-    tree.put(CONFIG_FILE, "overlays: [{namespace: shop, workload: deployment/web, path: ue}]\n");
+fn a_repeated_answer_adds_the_namespace_to_an_older_entry() {
+    let mut tree = after_choosing_eu();
+    tree.live.namespace_uid = Some("shop-1".to_owned());
+    tree.options.naming.file = Some("eu".to_owned());
+    tree.edit(&[CONFIG_FILE]);
 
-    assert_eq!(tree.advice().question, Some(Question::File { owner: None, choices: Vec::new() }));
-    assert_eq!(tree.advice().unmatched_entries, ["the entry for ue in .kapr.yaml does not lead to deployment/web"]);
+    (tree.options.naming.file, tree.live.cluster) = (None, "unreadable".to_owned());
+    assert_eq!(tree.identify().unwrap().pipeline.label(), "eu/all.yaml");
+}
+
+#[rstest]
+#[case::the_same_path("eu", &["eu"], 1)]
+#[case::another_path("us", &[], 2)]
+fn an_answer_may_replace_the_entry_of_a_former_cluster(#[case] path: &str, #[case] want: &[&str], #[case] left: usize) {
+    let mut tree = after_choosing_eu();
+    tree.live.cluster = "eu-2".to_owned();
+    let repository = tree.request().0;
+
+    let mut config = repository.config().unwrap();
+    repository.declare(&mut config, &tree.query(Answer::File(path.into()).naming()), false);
+    assert_eq!(config.take_repeated(&repository.config().unwrap()), want);
+    assert_eq!(config.overlays.len(), left);
 }

@@ -12,23 +12,17 @@ fn source(installed: &str, files: &[(&str, &str)]) -> String {
     let mut tree = WorkTree::new(files).without_tools();
     tree.live.workload["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "web"}});
     tree.live.release = Some(json!({"config": json_documents(installed).pop()}));
-    tree.live.release_names = ["web", "dex"].map(str::to_owned).into();
 
     let selected = tree.identify();
     selected.map_or_else(|error| error.to_string(), |selected| format!("source: {}", selected.pipeline.label()))
 }
 
 #[rstest]
-#[case::equal(RESOURCES, [("v/prod.yaml", RESOURCES), ("v/web.yaml", OTHER)], "source: v/prod.yaml")]
-#[case::named(RESOURCES, [("v/dex.yaml", RESOURCES), ("v/web.yaml", RESOURCES)], "source: v/web.yaml")]
-#[case::not_yet_deployed("a: b", [("dex.yaml", "a: b"), ("web.yaml", "a: b\ncpu: 2")], "source: web.yaml")]
-#[case::no_other_release(RESOURCES, [("v/staging.yaml", RESOURCES), ("v/web.yaml", RESOURCES)], "several sources")]
-#[case::environments(RESOURCES, [("a/web.yaml", RESOURCES), ("b/web.yaml", RESOURCES)], "several sources")]
-#[case::unrelated_paths(RESOURCES, [("web/test.yaml", RESOURCES), ("v/prod.yaml", RESOURCES)], "several sources")]
+#[case::lookalikes(RESOURCES, [("v/staging.yaml", RESOURCES), ("v/web.yaml", RESOURCES)], "several sources")]
 #[case::empty(EMPTY, [("dex/values.yaml", EMPTY), ("web/values.yaml", EMPTY)], "source: web/values.yaml")]
 #[case::empty_and_unnamed(EMPTY, [("web-db/values.yaml", EMPTY), ("web/todo.yaml", EMPTY)], "web has no values")]
 #[case::set_flag("zone: a", [("web.yaml", EMPTY), ("dex.yaml", OTHER)], "come from --set")]
-fn equal_values_decide_and_then_the_name(
+fn only_an_empty_file_is_found_by_its_name(
     #[case] installed: &str,
     #[case] files: [(&str, &str); 2],
     #[case] want: &str,

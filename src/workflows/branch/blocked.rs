@@ -41,6 +41,7 @@ pub(crate) async fn find(
 ) -> CommandResult<Blocked> {
     let session = &live.read_only_snapshot();
     let (git, reader) = args.open(session).await?;
+    let reader = reader.undoing();
     let mut survey = Survey::new(Gate::Merge { require_canary: args.require_canary }, allow_unhealthy);
     Box::pin(survey.read_selection(selection, session, &git, &reader)).await?;
     survey.deployed.iter().try_for_each(|deployed| require_open_branch(deployed.checkout))?;

@@ -13,12 +13,14 @@ use crate::core::preflight::branch::checkout::{Checkout, Upstream};
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
 use crate::render::term::text::{full_if_ambiguous, shell_quote};
+use crate::repository::SourceQuestion;
 use crate::repository::committed::Synced;
 use crate::repository::deploy::HEAD;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
 use crate::repository::git_commits::{Detour, RemoteBranch};
 use crate::repository::git_history::LogEntry;
+use crate::workflows::source_answers::AnswerCommands;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Deployed {
@@ -72,63 +74,69 @@ impl BranchCommit {
 pub(crate) struct Problem {
     pub message: String,
     pub hint: Hint,
+    /// Set if the source is not known.
+    pub question: Option<(Box<SourceQuestion>, AnswerCommands)>,
 }
 
 const USE_FILE: &str = "pass the values with -f FILE instead of --from git";
 
 impl Problem {
+    const fn new(message: String, hint: Hint) -> Self {
+        Self { message, hint, question: None }
+    }
+
     pub(super) fn of_source(error: &PlacementError) -> Self {
         let hint = match error {
-            PlacementError::OtherEnvironment { .. } => format!("correct its entry in .kapr.yaml, or {USE_FILE}"),
             PlacementError::Uneditable(_) => format!("correct that file and commit it, or {USE_FILE}"),
             _ => USE_FILE.to_owned(),
         };
-        Self { message: error.to_string(), hint: hint.into() }
+        Self::new(error.to_string(), hint.into())
+    }
+
+    pub(super) fn of_question(question: Box<SourceQuestion>, commands: AnswerCommands) -> Self {
+        let problem = Self::new(question.to_string(), "declare its source in .kapr.yaml".into());
+        Self { question: Some((question, commands)), ..problem }
     }
 
     pub(super) fn at(commit: &str, error: &PlacementError) -> Self {
         if matches!(error, PlacementError::Absent { .. }) {
             let message = format!("at {commit}, its source is moved, not valid YAML, or removed with its owner");
-            return Self {
-                message,
-                hint: "correct the source, or make that change in a pull request of its own".into(),
-            };
+            return Self::new(message, "correct the source, or make that change in a pull request of its own".into());
         }
-        Self { message: format!("at {commit}, {error}"), hint: format!("make the source render, or {USE_FILE}").into() }
+        Self::new(format!("at {commit}, {error}"), format!("make the source render, or {USE_FILE}").into())
     }
 
     pub(super) fn of_owner(message: String) -> Self {
-        Self {
-            message,
-            hint: hint![
-                format!("{USE_FILE}, or declare its source in .kapr.yaml; `"),
-                Suggestion::kapr("check"),
-                "` shows whether you may read its owner"
-            ],
-        }
+        let hint = hint![
+            format!("{USE_FILE}, or declare its source in .kapr.yaml; `"),
+            Suggestion::kapr("check"),
+            "` shows whether you may read its owner"
+        ];
+        Self::new(message, hint)
     }
 
     pub(super) fn of_namesakes(namespaces: &BTreeSet<&str>) -> Self {
         let names = name_list(namespaces, MAX_NAMES);
-        Self {
-            message: format!("the manifest names no namespace, and several have a workload of that name ({names})"),
-            hint: "to choose one, pass -n NAMESPACE in place of -A, or set the namespace in the manifest".into(),
-        }
+        let message = format!("the manifest names no namespace, and several have a workload of that name ({names})");
+        Self::new(
+            message,
+            "to choose one, pass -n NAMESPACE in place of -A, or set the namespace in the manifest".into(),
+        )
     }
 
     pub(super) fn behind_upstream() -> Self {
         let message = "the pushed branch has newer commits, which may change its owner again".to_owned();
-        Self { message, hint: shell("git pull --rebase") }
+        Self::new(message, shell("git pull --rebase"))
     }
 
     pub(super) fn in_submodule(path: &str) -> Self {
         let message = format!("the branch changes submodule {path}, which kapr does not read");
-        Self { message, hint: USE_FILE.into() }
+        Self::new(message, USE_FILE.into())
     }
 
     pub(super) fn moved(branch: &RemoteBranch) -> Self {
         let message = format!("its source is only on {}, and a merge would change it", branch.name());
-        Self { message, hint: shell(format!("git merge {}", shell_quote(&branch.name()))) }
+        Self::new(message, shell(format!("git merge {}", shell_quote(&branch.name()))))
     }
 
     fn not_fetched(remote: &str, branch: Option<&str>) -> Self {
@@ -136,13 +144,11 @@ impl Problem {
         let refspec = format!("{}:refs/remotes/{remote}/{name}", full_if_ambiguous(name));
         let fetch = format!("git fetch {} {}", shell_quote(remote), shell_quote(&refspec));
         match branch {
-            Some(branch) => {
-                Self { message: format!("the clone lacks the deployed branch {remote}/{branch}"), hint: shell(fetch) }
-            }
-            None => Self {
-                message: format!("the clone lacks remote {remote}, or does not know its default branch"),
-                hint: format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}").into(),
-            },
+            Some(branch) => Self::new(format!("the clone lacks the deployed branch {remote}/{branch}"), shell(fetch)),
+            None => Self::new(
+                format!("the clone lacks remote {remote}, or does not know its default branch"),
+                format!("run `{fetch}` and `git remote set-head {remote} --auto`, or {USE_FILE}").into(),
+            ),
         }
     }
 }
@@ -179,7 +185,7 @@ impl Deployed {
         branches.dedup();
         if let [first, second, ..] = &branches[..] {
             let message = format!("its owner syncs both {} and {}", first.name(), second.name());
-            return Ok(Err(Problem { message, hint: USE_FILE.into() }));
+            return Ok(Err(Problem::new(message, USE_FILE.into())));
         }
         let mut branch = branches.swap_remove(0);
         if let Some(tip) = remote_tips.get(&branch.name()) {
@@ -197,7 +203,7 @@ impl Deployed {
         let Some(base) = git.merge_base(&branch.commit, head).await? else {
             let hint = if git.is_shallow().await { shell("git fetch --unshallow") } else { USE_FILE.into() };
             let message = format!("HEAD has no merge base with {}", branch.name());
-            return Ok(Err(Problem { message, hint }));
+            return Ok(Err(Problem::new(message, hint)));
         };
         let changed = git.changed_files(&base, head).await?;
         let tree = if branch.commit == base { None } else { git.merged_tree(&branch.commit, head).await };

@@ -43,6 +43,7 @@ mod start_over;
 pub(crate) mod state;
 pub(crate) mod steps;
 mod survey;
+mod unreadable;
 mod warnings;
 
 use std::collections::BTreeMap;

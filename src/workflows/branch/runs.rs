@@ -51,7 +51,7 @@ struct Finding {
 /// Selects the workloads whose pods have a cut of this branch that is not merged, and names the runs that stay.
 pub(crate) async fn unmerged_cuts(args: &GitArgs, selection: &SelectionArgs, session: &Session) -> CommandResult<Cuts> {
     let session = &session.snapshot();
-    let (_, reader) = args.open(session).await?;
+    let reader = args.open(session).await?.1.undoing();
     let all_namespaces = selection.all_namespaces;
     let shows_namespaces = selection.shows_namespaces();
     let has_names = !selection.names().is_empty();

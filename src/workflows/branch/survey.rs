@@ -7,13 +7,12 @@ use super::deployed::{Deployed, Problem};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
-use super::{Chosen, MAX_NAMES, hold};
+use super::{Chosen, hold};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cli::ui::streams::warn;
 use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
-use crate::core::base::name_list::name_list;
 use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::hint;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -146,7 +145,6 @@ impl Survey {
     ) -> CommandResult<()> {
         let signals = signals::current()?;
         signals.interruptible("interrupted", read_sources_ahead(session, workloads)).await?;
-        Box::pin(reader.pool_findings(workloads)).await?;
 
         let mut readings = Vec::new();
         for (index, workload) in workloads.iter().enumerate() {
@@ -445,24 +443,6 @@ impl Survey {
         if !self.deployed.contains(deployed) {
             self.deployed.push(deployed.clone());
         }
-    }
-
-    /// Names the workloads whose source cannot be read, grouped by the reason.
-    pub(super) fn unreadable_error(&self) -> Option<CommandError> {
-        let mut problems = Vec::<&Problem>::new();
-        for (_, problem) in &self.unreadable {
-            if !problems.contains(&problem) {
-                problems.push(problem);
-            }
-        }
-        let describe = |problem: &&Problem| {
-            let affected = self.unreadable.iter().filter(|(_, own)| own == *problem);
-            let names = affected.map(|(workload, _)| workload.label(self.has_namespaces())).collect::<Vec<_>>();
-            format!("cannot read the values of {} from git: {}", name_list(&names, MAX_NAMES), problem.message)
-        };
-        let message = problems.iter().map(describe).reduce(|all, next| format!("{all}; {next}"))?;
-        let hints = problems.iter().map(|problem| &problem.hint).collect::<BTreeSet<_>>();
-        Some(hints.into_iter().fold(CommandError::refused(message), CommandError::hint))
     }
 }
 

@@ -7,7 +7,6 @@ mod bad_servers;
 mod ci_example;
 #[cfg(unix)]
 mod commit;
-mod commit_clones;
 #[cfg(unix)]
 mod commit_habits;
 mod commit_shared;

@@ -68,6 +68,8 @@ pub struct Launch {
     /// In the order of [`CONTEXTS`].
     pub clusters: Vec<Sandbox>,
     pub stdin: String,
+    /// What the user types at the controlling terminal while stdin is a pipe.
+    pub typed: Option<String>,
     pub variables: BTreeMap<String, String>,
     pub on_event: Option<EventHook>,
     pub program: Option<Program>,
@@ -84,6 +86,7 @@ impl Launch {
             clock,
             clusters,
             stdin: String::new(),
+            typed: None,
             variables: BTreeMap::new(),
             on_event: None,
             program: None,
@@ -127,6 +130,7 @@ impl Launch {
 
 #[derive(Default)]
 struct State {
+    typed_bytes: usize,
     stdin: Cursor<String>,
     output: Output,
     /// `None` until the process installs its signal handlers.
@@ -261,6 +265,11 @@ impl Environment for Simulated {
         Box::new(Stdin { state: self.state.clone(), is_terminal: self.is_terminal(Stream::Stdin) })
     }
 
+    fn terminal(&self) -> Option<Box<dyn Read>> {
+        let typed = self.launch.typed.clone()?;
+        Some(Box::new(Typed { state: self.state.clone(), typed }))
+    }
+
     fn stdout(&self) -> Box<dyn Write + Send> {
         self.writer(Stream::Stdout)
     }
@@ -352,6 +361,20 @@ impl Read for Stdin {
         if self.is_terminal {
             state.output.screen += &String::from_utf8_lossy(&into[..count]);
         }
+        Ok(count)
+    }
+}
+
+struct Typed {
+    state: Arc<Mutex<State>>,
+    typed: String,
+}
+
+impl Read for Typed {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let position = &mut self.state.lock().unwrap().typed_bytes;
+        let count = (&self.typed.as_bytes()[*position..]).read(into)?;
+        *position += count;
         Ok(count)
     }
 }

@@ -19,18 +19,6 @@ pub struct TemplateRevision {
     pub template: ContainerResources,
 }
 
-/// The whole pod template of a revision. Not `Debug`, because its variables may be secret.
-#[derive(Clone)]
-pub struct KeptTemplate {
-    pub revision: u64,
-    /// When the workload first had this template.
-    pub created_at: Timestamp,
-    /// Something other than the controller has changed the template, as `adopt` does.
-    pub is_rewritten: bool,
-    /// As text, because decoded templates would take ten times the memory, and few are ever compared.
-    pub json: String,
-}
-
 /// Whether the template has the value, and has got it from a release after this time.
 pub(crate) fn is_released_after(revisions: &[TemplateRevision], value: &Setting, time: Timestamp) -> bool {
     let first = revisions.iter().rev().take_while(|revision| revision.template.gives(value)).last();

@@ -13,6 +13,9 @@ pub(crate) const NOT_VERIFIED: &str = "The edit was not verified:";
 /// Starts the first line in the body of a commit of `commit --revert`.
 pub(crate) const REVERTS: &str = "Restores the values from before";
 
+/// Precedes the run whose values a commit takes out again.
+pub(crate) const UNDOES: &str = "Undoes ";
+
 /// Starts each line after that reason.
 pub(crate) const NOTE: &str = "Note: ";
 

@@ -93,7 +93,6 @@ pub(crate) struct Release {
     pub unknown_target: Option<&'static str>,
     /// A values file that Helmfile requires is not tracked.
     pub(super) lacks_file: bool,
-    pub(super) has_secrets: bool,
     pub(super) state: Arc<State>,
     pub(super) entries: Vec<Entry>,
     pub(super) unknown_reason: Option<String>,
@@ -138,11 +137,6 @@ impl Release {
     pub(crate) fn reads(&self, file: &str) -> bool {
         self.state.files.contains(file)
             || self.entries.iter().any(|entry| matches!(entry, Entry::File(own) | Entry::Missing(own) if own == file))
-    }
-
-    /// Whether it has secrets, or a values file that may exist only where it is deployed from.
-    pub(crate) fn has_outside_values(&self) -> bool {
-        self.has_secrets || self.entries.iter().any(|entry| matches!(entry, Entry::Missing(_) | Entry::Outside))
     }
 
     /// The last values file, if it is optional and does not exist.

@@ -278,7 +278,6 @@ impl<'a> Reader<'a> {
             identity: root["Release"].take(),
             may_be_unused: false,
             lacks_file,
-            has_secrets: !field("secrets").is_null(),
             state: state.clone(),
             entries,
             unknown_reason,

@@ -1,13 +1,12 @@
 //! Reads and renders the files of a commit or tree. Each is indexed once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
 use super::BranchReader;
 use super::cache::Cache;
-use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::Renderer;
 use crate::repository::committed::{CommitFiles, Footprint, Rendition, SourceQuery};
@@ -33,28 +32,6 @@ impl BranchReader {
         let query = query.clone();
         let earlier = earlier.cloned();
         self.with_commit(commit, move |committed| committed.read(&query, earlier.as_ref())).await
-    }
-
-    /// Lets the workloads whose sources the branch touches rely on what the others show about their declaration.
-    pub(crate) async fn pool_findings(&self, workloads: &[WorkloadRef]) -> CommandResult<()> {
-        let mut by_base = BTreeMap::<String, Vec<SourceQuery>>::new();
-        for workload in workloads.iter().filter(|_| workloads.len() > 1) {
-            // Its reading reports a failure.
-            let Ok(Ok(query)) = self.query(workload).await else { continue };
-            if query.options.naming.names_chart()
-                && let Ok(deployed) = self.deployed(&query).await?
-            {
-                let at_head = self.footprint(&self.head, &query).await?;
-                if at_head.differs_from(&self.footprint(&deployed.base, &query).await?, &deployed.changed) {
-                    by_base.entry(deployed.base.clone()).or_default().push(Arc::unwrap_or_clone(query));
-                }
-            }
-        }
-
-        for (base, selected) in by_base {
-            self.with_commit(&base, move |committed| committed.pool_findings(&selected)).await?;
-        }
-        Ok(())
     }
 
     /// The documents of each file at two commits.

@@ -28,6 +28,7 @@ mod past;
 mod proposals;
 mod readable;
 pub(crate) mod reverted;
+mod unknown;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,8 +54,8 @@ use crate::repository::git::Git;
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::images::OtherImage;
 use crate::repository::live::LiveSource;
-use crate::repository::{Doubts, Naming, PlacementOptions, Tools};
-use crate::workflows::live_source::{add_templates, live_source};
+use crate::repository::{Doubts, Naming, Pipeline, PlacementOptions, Tools};
+use crate::workflows::live_source::live_source;
 use crate::workflows::local_clone::LocalClone;
 
 pub(crate) struct BranchReader {
@@ -67,6 +68,10 @@ pub(crate) struct BranchReader {
     remote_tips: BTreeMap<String, String>,
     /// Where the user has said that the sources are.
     options: PlacementOptions,
+    /// The command only takes values back, so it asks for no source.
+    is_undoing: bool,
+    /// The candidates that such a command has taken for sources.
+    assumed: Cache<WorkloadRef, Pipeline>,
     /// The commit under review.
     pub head: String,
     commits: commits::Indexes,
@@ -107,6 +112,8 @@ pub(crate) struct BranchSource {
     pub rendered_files: FileSet,
     pub build_changes: Arc<BuildChanges>,
     pub delivery: Delivery,
+    /// Set if the source is not known, and an undo changes this candidate.
+    pub assumed: Option<Pipeline>,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
     before: Value,
     pub after: Value,
@@ -128,7 +135,7 @@ impl BranchReader {
     pub(super) async fn for_commit(&self, head: String, remote_tips: BTreeMap<String, String>) -> Self {
         let git = self.git.clone().with_manifests_changed_in(&self.head, &head).await;
         let reader = Self::new(&self.session, git, self.tools.clone(), self.signals.clone(), self.clone.clone(), head);
-        Self { remote_tips, ..reader }
+        Self { remote_tips, is_undoing: self.is_undoing, ..reader }
     }
 
     fn new(session: &Session, git: Git, tools: Tools, signals: Signals, clone: LocalClone, head: String) -> Self {
@@ -140,6 +147,8 @@ impl BranchReader {
             clone,
             remote_tips: BTreeMap::new(),
             options: PlacementOptions::default(),
+            is_undoing: false,
+            assumed: Cache::default(),
             head,
             commits: Cache::default(),
             deployed: Cache::default(),
@@ -153,7 +162,16 @@ impl BranchReader {
 
     /// Reads the source that `--file` or `--values-file` names, if any.
     pub(crate) fn with_options(self, options: PlacementOptions) -> Self {
-        Self { options, ..self }
+        Self { options, assumed: Cache::default(), ..self }
+    }
+
+    pub(crate) fn undoing(self) -> Self {
+        Self { is_undoing: true, ..self }
+    }
+
+    /// Makes [`Self::values_at`] read this candidate.
+    pub(crate) fn assume(&self, workload: &WorkloadRef, candidate: Pipeline) {
+        self.assumed.insert(workload.clone(), candidate);
     }
 
     /// What the workload's source renders at a commit; `None` if it cannot be read. Each commit is indexed once.
@@ -166,8 +184,11 @@ impl BranchReader {
     }
 
     async fn rendition_at(&self, workload: &WorkloadRef, commit: &str) -> CommandResult<Option<Rendition>> {
-        let Ok(query) = self.query(workload).await? else { return Ok(None) };
-        let at_head = self.render(&self.head, &query, None).await?.ok();
+        let Ok(mut query) = self.query(workload).await? else { return Ok(None) };
+        if let Some(candidate) = self.assumed.get(workload) {
+            query = Arc::new(query.assuming(candidate));
+        }
+        let at_head = self.identify_at(&self.head, &mut query).await?.ok();
         Ok(self.render(commit, &query, at_head.as_ref()).await?.ok())
     }
 
@@ -230,16 +251,11 @@ impl BranchReader {
         deployed: Arc<Deployed>,
         files: BTreeSet<String>,
     ) -> CommandResult<Reading> {
-        self.add_templates(&mut query).await?;
-
         let proposals = proposals::Proposals::of(&query, &deployed, &files);
-        let mut base = self.render(&deployed.base, &query, None).await?;
-        // `commit -f --file` has told these sources apart.
-        if let (Err(_), Some(file)) = (&base, proposals.leading.iter().find_map(|proposal| proposal.file.clone())) {
-            let naming = Naming { file: Some(file), ..Naming::default() };
-            Arc::make_mut(&mut query).options = PlacementOptions { naming, ..PlacementOptions::default() };
-            base = self.render(&deployed.base, &query, None).await?;
-        }
+        let base = match self.render_base(&mut query, &deployed, &proposals).await? {
+            Ok(base) => base,
+            Err(reading) => return Ok(reading),
+        };
         let base = match base {
             Ok(base) => Some(base),
             // The branch may be adding the manifest of a running workload.
@@ -252,6 +268,7 @@ impl BranchReader {
         let head = match self.render(&self.head, &query, base.as_ref()).await? {
             Ok(head) => head,
             Err(error @ PlacementError::Absent { .. }) => return self.read_absent(query, deployed, base, &error).await,
+            Err(PlacementError::UnknownSource(question)) => return Ok(Reading::Unreadable(self.asking(question))),
             Err(error) => return Ok(Reading::Unreadable(Problem::at("HEAD", &error))),
         };
         if let Some(submodule) = deployed.submodules.first()
@@ -271,6 +288,29 @@ impl BranchReader {
         let mut source = self.branch_source(&query, values, deployed, base.as_ref(), head).await?;
         source.files = self.shared(&files);
         Ok(Reading::Read(source))
+    }
+
+    /// Completes the `query` if the branch shows which candidate it is about. Otherwise, an unknown source ends the reading.
+    async fn render_base(
+        &self,
+        query: &mut Arc<SourceQuery>,
+        deployed: &Arc<Deployed>,
+        proposals: &proposals::Proposals,
+    ) -> CommandResult<Result<Result<Rendition, PlacementError>, Reading>> {
+        let mut base = self.identify_at(&deployed.base, query).await?;
+        // `commit -f --file` has told these sources apart.
+        if let (Err(_), Some(file)) = (&base, proposals.leading.iter().find_map(|proposal| proposal.file.clone())) {
+            let naming = Naming { file: Some(file), ..Naming::default() };
+            Arc::make_mut(query).options = PlacementOptions { naming, ..PlacementOptions::default() };
+            base = self.render(&deployed.base, query, None).await?;
+        }
+
+        let Err(PlacementError::UnknownSource(question)) = base else { return Ok(Ok(base)) };
+        match Box::pin(self.resolve(query, question, deployed, proposals.only_undo)).await? {
+            Ok(assuming) => *query = assuming,
+            Err(reading) => return Ok(Err(reading)),
+        }
+        Ok(Ok(self.render(&deployed.base, query, None).await?))
     }
 
     async fn branch_source(
@@ -297,6 +337,7 @@ impl BranchReader {
             Box::new(BranchSource {
                 shared_with,
                 delivery,
+                assumed: query.options.naming.assumed.clone(),
                 files: files.inputs.clone(),
                 inputs: files.inputs.clone(),
                 rendered_files: files.rendered.clone(),
@@ -359,12 +400,6 @@ impl BranchReader {
         let reading = live_source(&self.session, Some(&self.clone), workload);
         let live = self.signals.interruptible("interrupted", reading).await??;
         self.query_of(workload, live).await
-    }
-
-    /// Must precede a render whose doubts are reported, or for which a deploy command is suggested.
-    async fn add_templates(&self, query: &mut Arc<SourceQuery>) -> CommandResult<()> {
-        let reading = add_templates(&self.session, &mut Arc::make_mut(query).live);
-        self.signals.interruptible("interrupted", reading).await
     }
 
     async fn query_of(

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use crate::core::model::resources::ContainerResources;
-use crate::core::record::stored_text::commits::REVERTS;
+use crate::core::record::stored_text::commits::{REVERTS, UNDOES};
 use crate::core::review::proposal::Proposal;
 use crate::repository::committed::SourceQuery;
 use crate::workflows::branch::deployed::{BranchCommit, Deployed};
+
+const UNDO_SENTENCES: [&str; 2] = [UNDOES, "This reverts commit "];
 
 pub(super) struct Proposals {
     /// Oldest first, up to the first other commit that changes the workload's files.
@@ -15,6 +17,8 @@ pub(super) struct Proposals {
     pub latest_values: ContainerResources,
     /// A commit of `commit --revert` changes the workload's files.
     pub has_revert: bool,
+    /// Each commit that changes them is such a commit, the undo of a run, or one of `git revert`.
+    pub only_undo: bool,
 }
 
 impl Proposals {
@@ -27,6 +31,11 @@ impl Proposals {
             has_sentence && commit.proposals.iter().all(|proposal| proposal.values.is_empty())
         };
         let has_revert = commits.clone().any(reverts);
+        let undoes = |commit: &BranchCommit| {
+            let mut lines = commit.entry.message.lines();
+            reverts(commit) || lines.any(|line| UNDO_SENTENCES.iter().any(|sentence| line.starts_with(sentence)))
+        };
+        let only_undo = !changed.is_empty() && commits.clone().next().is_some() && commits.clone().all(undoes);
         let by_commit = commits.map(|commit| &commit.proposals);
 
         let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
@@ -34,7 +43,7 @@ impl Proposals {
         let all = by_commit.clone().flat_map(|found| found.iter().rev()).filter(is_own);
         let latest_values = all.flat_map(|proposal| proposal.values.settings()).collect();
         let leading = by_commit.take_while(|found| !found.is_empty()).flat_map(|found| found.iter().rev());
-        Self { leading: leading.filter(is_own).cloned().collect(), latest_values, has_revert }
+        Self { leading: leading.filter(is_own).cloned().collect(), latest_values, has_revert, only_undo }
     }
 
     /// What the first proposal for each value has replaced, if HEAD still has a proposed value there.

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::BranchReader;
 use super::file_sets::FileSet;
+use super::unknown::Range;
 use crate::cli::args::selection::SelectionArgs;
 use crate::cli::session::Session;
 use crate::cluster::resources::workloads;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::review::revert::MergedValues;
 use crate::error::CommandResult;
+use crate::repository::Pipeline;
 use crate::repository::committed::Delivery;
 use crate::repository::error::PlacementError;
 use crate::repository::git_commits::RemoteBranch;
@@ -33,6 +35,8 @@ pub(crate) struct MergedChange {
     /// The files of its source that the merge has changed.
     pub files: FileSet,
     pub delivery: Delivery,
+    /// Set if the source is not known, and the merge has changed this candidate.
+    pub assumed: Option<Pipeline>,
 }
 
 impl MergedChanges {
@@ -113,13 +117,22 @@ impl BranchReader {
             Ok(query) => query,
             Err(error) => return Ok(Err(error)),
         };
-        let footprint = self.footprint(&range.after, &query).await?;
+        let mut footprint = self.footprint(&range.after, &query).await?;
         if !footprint.differs_from(&self.footprint(&range.before, &query).await?, changed) {
             return Ok(Ok(None));
         }
 
-        self.add_templates(&mut query).await?;
-        let current = match self.render(now, &query, None).await? {
+        let mut current = self.identify_at(now, &mut query).await?;
+        if let Err(PlacementError::UnknownSource(question)) = &current {
+            let range = Range { before: &range.before, after: &range.after, changed };
+            let Some(assuming) = Box::pin(self.undone_candidate(&query, question, range)).await? else {
+                return Ok(Ok(None));
+            };
+            query = assuming;
+            footprint = self.footprint(range.after, &query).await?;
+            current = self.render(now, &query, None).await?;
+        }
+        let current = match current {
             Ok(current) => current,
             Err(error) => return Ok(Err(error)),
         };
@@ -135,8 +148,9 @@ impl BranchReader {
         let is_read = |file: &&String| footprint.files.contains(*file) || footprint.owner_files.contains(*file);
         let files = self.shared(&changed.iter().filter(is_read).cloned().collect());
         let edited = files.clone();
+        let assumed = query.options.naming.assumed.clone();
         let delivery = self.with_commit(now, move |committed| committed.delivery(&query, &current, &edited)).await?;
-        Ok(Ok(Some(MergedChange { values, files, delivery })))
+        Ok(Ok(Some(MergedChange { values, files, delivery, assumed })))
     }
 }
 

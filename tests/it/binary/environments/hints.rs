@@ -6,6 +6,7 @@ use super::oracle::text;
 use super::scenario::Scenario;
 
 const COMMAND: &str = "kubectl kapr commit ";
+const ANSWER: &str = "if this cluster deploys ";
 const SOURCE_FLAGS: [&str; 4] = ["--values-file", "--chart", "--file", "--environment"];
 const PLACEHOLDERS: [&str; 4] = ["FILE", "DIR", "PATH", "NAME"];
 
@@ -42,6 +43,7 @@ impl Attempt {
         let mut attempts = Vec::new();
         for (index, refused) in result["refused"].as_array().into_iter().flatten().enumerate() {
             let hints = refused["hints"].as_array().unwrap().iter().map(text);
+            let hints = hints.filter(|hint| !hint.starts_with(ANSWER));
             for hint in hints.filter(|hint| index == 0 || hint.contains(COMMAND)) {
                 attempts.extend(self.follow(scenario, text(&refused["workload"]["name"]), hint));
             }
@@ -54,12 +56,9 @@ impl Attempt {
             let mut args = words(command);
             if args.iter().any(|arg| PLACEHOLDERS.contains(&arg.as_str())) {
                 take_source_flags(&mut args);
-                args.extend(words(&scenario.declaration()));
+                args.extend(words(&format!("{} --force", scenario.declaration())));
             }
             vec![Self::new(args, hint)]
-        } else if hint.starts_with("name this environment's source") {
-            let (_, choices) = hint.split_once(": ").unwrap();
-            choices.split(", or ").map(|flags| Self::propose(subject, flags, hint)).collect()
         } else if hint.contains("--allow-shared") {
             let source = take_source_flags(&mut self.args.clone()).join(" ");
             vec![Self::propose(subject, &format!("{source} --allow-shared"), hint)]
@@ -67,6 +66,22 @@ impl Attempt {
             Vec::new()
         }
     }
+}
+
+/// The printed command with the true answer to the first question of a result. `None` if there is no question, and an
+/// error if the true answer is not offered.
+pub fn true_answer(scenario: &Scenario, result: &Value) -> Option<Result<Vec<String>, String>> {
+    let hints = result["refused"].as_array()?.iter().map(|refused| refused["hints"].as_array().unwrap());
+    let answers = hints.map(|hints| hints.iter().map(text).filter(|hint| hint.starts_with(ANSWER)).collect::<Vec<_>>());
+    let answers = answers.into_iter().find(|answers| !answers.is_empty())?;
+
+    let truth = words(&scenario.declaration()).pop().unwrap();
+    let mut commands = answers.iter().map(|hint| words(hint.rsplit_once(COMMAND).unwrap().1));
+    Some(
+        commands
+            .find(|args| take_source_flags(&mut args.clone()).last() == Some(&truth))
+            .ok_or_else(|| answers.join("\n")),
+    )
 }
 
 /// Removes the flags that name a source, and returns them with their values.

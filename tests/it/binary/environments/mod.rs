@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde_json::{Value, json};
 
-use self::hints::Attempt;
+use self::hints::{Attempt, true_answer};
 use self::oracle::{CONTAINER, Render, Renders, render_all, text};
 use self::repository::{URL, yaml};
 use self::scenario::{Feature, Scenario};
@@ -42,6 +42,8 @@ enum Violation {
     NoVerifiedEdit,
     /// Neither has a command that it suggests.
     NotVerifiedAfterHint,
+    /// It is not offered, its command fails or edits more than `.kapr.yaml`, or the question comes again.
+    TrueAnswerFails,
 }
 
 /// One scenario's commands, and what they did wrong.
@@ -124,8 +126,34 @@ impl Trial {
         );
     }
 
+    /// Gives the true answer if kapr asks for the source.
+    fn answer(&mut self) {
+        let Some(answer) = self.question() else { return };
+        let args = match answer {
+            Ok(args) => args,
+            Err(offered) => return self.report(Violation::TrueAnswerFails, &format!("only {offered}")),
+        };
+
+        let args = std::iter::once("commit").chain(args.iter().map(String::as_str)).collect::<Vec<_>>();
+        let output = self.workdir.run_in(&self.tree.root, &args);
+        self.log.push(format!("$ kubectl kapr {}\n{}", args.join(" "), output.stderr));
+        let is_only_saved = self.tree.git(&["show", "--format=", "--name-only"]) == ".kapr.yaml\n";
+        if output.code != Some(0) || !is_only_saved || self.question().is_some() {
+            self.report(Violation::TrueAnswerFails, &args.join(" "));
+        }
+    }
+
+    fn question(&self) -> Option<Result<Vec<String>, String>> {
+        let attempt = Attempt::propose("all", "--dry-run", "");
+        let args = std::iter::once("commit").chain(attempt.args.iter().map(String::as_str)).collect::<Vec<_>>();
+        let may_ask = !self.scenario.has_editable_owner();
+        let output = may_ask.then(|| self.workdir.run_in(&self.tree.root, &args))?;
+        true_answer(&self.scenario, &serde_json::from_str(&output.stdout).unwrap_or_default())
+    }
+
     /// `--strict` turns an edit that is not verified into a refusal, which may have a command.
     fn propose(&mut self, renders: &Renders) {
+        self.answer();
         for flags in ["", "--strict"] {
             self.explore(&Attempt::propose("all", flags, ""), renders, 0);
             if !self.scenario.can_be_verified() || self.verified.len() == self.scenario.workloads.len() {

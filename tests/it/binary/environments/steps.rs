@@ -88,7 +88,7 @@ async fn the_printed_steps_work_while_main_moves_on(
     let mut team = Team::start(Scenario::plain(deployer, content, layers)).await;
     let original = cpu(&team.live()).remove(0);
     team.workdir.put("all.yaml", team.scenario.proposals().join("---\n"));
-    let is_declared = deployer == Deployer::Helm && layers == Layers::Overlays;
+    let is_declared = matches!(deployer, Deployer::Helm | Deployer::Helmfile | Deployer::Kubectl);
     let declaration = if is_declared { team.scenario.declaration() } else { String::new() };
 
     let proposed = team

@@ -1,67 +1,165 @@
-//! The choice between two environments that have the same workload, and no owner.
+//! Two environments have the same workloads, and no owner says which of them this cluster is.
 
+use kapr::cli::environment::Stream;
 use rstest::rstest;
 use serde_json::json;
 
-use super::{PROPOSE, VALUES, commits, words};
+use super::{PLAN, PROPOSE, VALUES, adopt, assert_says, commits, roll_out, roll_out_branch};
 use crate::world::{Shop, World, deployment, resources};
 
-fn manifest(kind: &str, level: &str) -> String {
-    let mut workload = deployment("web", 1, &resources(VALUES));
-    workload["kind"] = json!(kind);
-    workload["spec"].as_object_mut().unwrap().remove("replicas");
+fn manifest(name: &str, level: &str) -> String {
+    let mut workload = deployment(name, 1, &resources(VALUES));
     workload["spec"]["template"]["spec"]["containers"][0]["env"] = json!([{"name": "LOG", "value": level}]);
     serde_saphyr::to_string(&workload).unwrap()
 }
 
-/// Production has the level `info`, and staging has `warn`.
-async fn on_branch_after(kind: &str, deployed_levels: &[&str]) -> Shop {
-    let world = World::new().repository().file("prod/web.yaml", &manifest(kind, "info"));
-    let shop = world.file("staging/web.yaml", &manifest(kind, "warn")).start().await;
-    for level in deployed_levels {
-        shop.sandbox.apply_yaml(&manifest(kind, level)).await.unwrap();
-        shop.settle().await;
+/// The cluster is production, although `web` has the level of staging. Only `solo` has one candidate.
+async fn on_branch() -> Shop {
+    let mut world = World::new().repository().file("solo.yaml", &manifest("solo", "info"));
+    for (file, name, level) in [("prod/web", "web", "info"), ("staging/web", "web", "warn")] {
+        world = world.file(&format!("{file}.yaml"), &manifest(name, level));
+    }
+    for folder in ["prod", "staging"] {
+        world = world.file(&format!("{folder}/api.yaml"), &manifest("api", "info"));
     }
 
+    let shop = world.start().await;
+    for (name, level) in [("web", "warn"), ("api", "info"), ("solo", "info")] {
+        shop.sandbox.apply_yaml(&manifest(name, level)).await.unwrap();
+    }
+    shop.settle().await;
     shop.git("switch --create resize");
-    shop.recommend(&["web requests.cpu=50m"]);
-    shop.edit("shop.yaml", "Deployment", kind);
+    shop.recommend(&["web requests.cpu=50m", "api requests.cpu=50m"]);
+    shop
+}
+
+fn changed_files(shop: &Shop) -> String {
+    shop.git("diff --name-only origin/main HEAD").trim().replace('\n', " ")
+}
+
+/// Someone has lowered production's `web` by hand, and that is merged and deployed.
+async fn after_a_merged_cut() -> Shop {
+    let shop = on_branch().await;
+    shop.git("switch main");
+    shop.edit("prod/web.yaml", "cpu: 100m", "cpu: 50m");
+    shop.push_all();
+    shop.sandbox.apply_yaml(&manifest("web", "warn").replace("100m", "50m")).await.unwrap();
+    shop.settle().await;
     shop
 }
 
 #[rstest]
-#[case::production_that_became_like_staging(&["info", "warn"], 7)]
-#[case::staging(&["warn"], 0)]
-#[case::staging_after_a_hotfix(&["warn", "info", "warn"], 0)]
+#[case::enter("\n", 7, "")]
+#[case::a_typo_and_the_best_fit("7\n1\ny\n", 0, ".kapr.yaml staging/api.yaml staging/web.yaml")]
+#[case::a_confirmed_contradiction("2\ny\ny\n", 0, ".kapr.yaml prod/api.yaml prod/web.yaml")]
+#[case::a_declined_contradiction("2\nn\n\n", 7, "")]
 #[tokio::test(start_paused = true)]
-async fn the_revisions_of_each_kind_are_compared(
-    #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
-    #[case] deployed_levels: &[&str],
+async fn one_answer_at_the_terminal_serves_all_workloads(
+    #[values(false, true)] is_piped: bool,
+    #[case] typed: &str,
     #[case] exit_code: u8,
+    #[case] want: &str,
 ) {
-    let shop = on_branch_after(kind, deployed_levels).await;
-    shop.kapr("commit -f shop.yaml --strict --yes").await.exits_with(exit_code);
+    let shop = on_branch().await;
+    let process = if is_piped {
+        let mut launch = shop.launch().reading(&shop.read("shop.yaml"));
+        (launch.terminals, launch.typed) = (vec![Stream::Stdout, Stream::Stderr], Some(typed.to_owned()));
+        launch.spawn("commit -f -")
+    } else {
+        shop.launch().answering(typed).spawn("commit -f shop.yaml")
+    };
 
-    assert_eq!(commits(&shop), if exit_code == 0 { 2 } else { 1 });
+    process.end().await.exits_with(exit_code);
+    assert_eq!(changed_files(&shop), want);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_terminal_the_printed_command_only_saves_the_answer() {
+    let shop = on_branch().await;
+    shop.recommend(&["web requests.cpu=50m", "api requests.cpu=50m", "solo requests.cpu=50m"]);
+    let result = shop.kapr(&format!("{PROPOSE} -o json")).await.exits_with(8).document();
+    assert_eq!(changed_files(&shop), "solo.yaml");
+
+    let hints = result["refused"][0]["hints"].as_array().unwrap();
+    let command = hints
+        .iter()
+        .find_map(|hint| hint.as_str()?.split_once("kubectl kapr ").filter(|_| hint.to_string().contains("prod")));
+    shop.kapr(command.unwrap().1).await.succeeds();
+    assert_eq!(changed_files(&shop), ".kapr.yaml solo.yaml");
+
+    shop.kapr(PROPOSE).await.succeeds();
+    assert_eq!(changed_files(&shop), ".kapr.yaml prod/api.yaml prod/web.yaml solo.yaml");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_contradicted_flag_needs_force_and_a_dry_run_saves_nothing() {
+    let shop = on_branch().await;
+    shop.kapr(&format!("{PROPOSE} --file prod")).await.fails_with(7, &["--force"]);
+    shop.kapr(&format!("{PROPOSE} --file prod --force --dry-run")).await.succeeds();
+    assert_eq!(commits(&shop), 1);
+
+    shop.kapr(&format!("{PROPOSE} --file prod --force")).await.succeeds();
+    shop.recommend(&["web requests.cpu=40m"]);
+    shop.kapr(&format!("{PROPOSE} --file prod")).await.succeeds();
+    assert_eq!(changed_files(&shop), ".kapr.yaml prod/api.yaml prod/web.yaml");
 }
 
 #[rstest]
-#[case::production_that_became_like_staging(&["info", "warn"], false)]
-#[case::staging(&["warn"], true)]
+#[case::resources("cpu: 100m", "cpu: 50m", 7)]
+#[case::another_field("value: info", "value: debug", 0)]
 #[tokio::test(start_paused = true)]
-async fn the_undo_of_a_merge_deploys_only_a_source_without_a_rival(
-    #[case] deployed_levels: &[&str],
-    #[case] has_command: bool,
-) {
-    let shop = on_branch_after("Deployment", deployed_levels).await;
-    shop.kapr(PROPOSE).await.succeeds();
-    shop.git("push origin HEAD");
+async fn a_branch_needs_an_answer_only_for_resources(#[case] old: &str, #[case] new: &str, #[case] exit_code: u8) {
+    let shop = on_branch().await;
+    shop.edit("prod/web.yaml", old, new);
+    shop.push_all();
 
+    let output = adopt(&shop, "-n shop --from git").await.exits_with(exit_code);
+    if exit_code == 7 {
+        assert_says(&output, &["--from git --file prod/web.yaml --force --yes"]);
+        shop.kapr(PLAN).await.exits_with(7);
+    }
+}
+
+#[rstest]
+#[case::by_kapr(true)]
+#[case::by_git(false)]
+#[tokio::test(start_paused = true)]
+async fn the_undo_of_a_merge_never_asks(#[case] is_by_kapr: bool) {
+    let shop = after_a_merged_cut().await;
+    shop.git("switch --create undo");
+    if is_by_kapr {
+        shop.kapr("commit -n shop --revert HEAD --yes").await.succeeds();
+    } else {
+        shop.git("revert --no-edit HEAD");
+    }
+    assert_eq!(changed_files(&shop), "prod/web.yaml");
+
+    shop.git("push --set-upstream origin HEAD");
+    roll_out_branch(&shop, "").await.succeeds();
+    shop.assert_all_at("web", "requests.cpu=100m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_undo_of_a_run_edits_the_candidate_that_has_got_its_values() {
+    let shop = on_branch().await;
+    roll_out(&shop, "requests.cpu=50m").await;
     shop.git("switch main");
-    shop.git("merge --no-ff --no-edit resize");
-    shop.git("push origin main");
-    shop.git("switch resize");
+    shop.edit("prod/web.yaml", "cpu: 100m", "cpu: 50m");
+    shop.push_all();
+    shop.sandbox.apply_yaml(&manifest("web", "warn").replace("100m", "50m")).await.unwrap();
+    shop.settle().await;
 
-    let output = words(&shop.kapr("rollback -n shop --from git --yes").await.succeeds());
-    assert_eq!(output.contains("kubectl apply -f ./staging/web.yaml"), has_command, "{output}");
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+    shop.kapr("commit deployment/web --yes").await.succeeds();
+    assert_eq!(changed_files(&shop), "prod/web.yaml");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_take_out_never_asks() {
+    let shop = on_branch().await;
+    shop.edit("prod/web.yaml", "cpu: 100m", "cpu: 50m");
+    shop.push_all();
+
+    shop.kapr("commit -n shop --from git --drop-blocked --yes").await.succeeds();
+    assert_eq!(changed_files(&shop), "");
 }
