@@ -13,7 +13,7 @@
 # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.
 # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
 # kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,
-# with their inline values, instead of guessing a source.
+# with their inline values, instead of asking for a source.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

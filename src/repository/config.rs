@@ -295,6 +295,17 @@ mod tests {
     }
 
     #[test]
+    fn a_file_of_version_0_13_is_read_and_written_unchanged() {
+        let text = include_str!("../../tests/fixtures/0.13.0/kapr.yaml");
+        let config = RepositoryConfig::read(text).unwrap();
+        assert!(config.releases[0].is_pattern() && config.overlays[0].workload.is_none());
+        assert_eq!(config.overlays[0].namespace_uids.len(), 1);
+
+        let written = config.to_text(&RepositoryConfig::default(), "", Layout::default()).unwrap();
+        assert_eq!(RepositoryConfig::read(&written).unwrap(), config);
+    }
+
+    #[test]
     fn cr_only_line_ends_lose_no_entry() {
         assert_eq!(RepositoryConfig::read(&TEXT.replace('\n', "\r")).unwrap().charts.len(), 1);
     }

@@ -78,6 +78,13 @@ pub(crate) fn named_source(
         if let Some(own) = own.filter(|own| named.values_file.as_ref() == Some(&own.values_file)) {
             named.values_paths = own.values_paths.clone().into_iter().chain(named.values_paths).collect();
         }
+        // The named file may be one that several environments read.
+        if named.declaration.is_none()
+            && let Ok(Some(entry)) = helmfile_entry(subject, snapshot, &config)
+            && reads_in(subject, &entry.environment, &named)
+        {
+            named.declaration = Some(Declaration::Environment(entry.environment.clone()));
+        }
         return Ok(Naming { named_by: Some(NamedBy::Flags), ..named });
     }
 
@@ -103,6 +110,13 @@ pub(crate) fn named_source(
 
     let by = if own.site().is_scoped() { NamedBy::Entry } else { NamedBy::EntryWithoutCluster };
     Ok(Naming { named_by: Some(by), ..named })
+}
+
+/// Whether the workload's release reads the named file in this helmfile environment.
+fn reads_in(subject: Subject<'_>, environment: &str, naming: &Naming) -> bool {
+    let Some(file) = naming.named_file() else { return false };
+    let mut own = subject.helmfile_releases().into_iter().filter(|release| release.environment.name == environment);
+    own.any(|release| release.reads(file) || subject.catalog.files.is_default_values(file))
 }
 
 fn with_overlays(subject: Subject<'_>, mut named: Naming, config: &RepositoryConfig) -> Naming {

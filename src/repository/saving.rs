@@ -226,7 +226,7 @@ impl Saving<'_> {
     }
 
     fn save_overlay(&self, sought: Sought<'_>, config: &mut RepositoryConfig) {
-        let Self { subject, snapshot, flags, named, source, .. } = *self;
+        let Self { subject, flags, named, source, .. } = *self;
         let Some(file) = flags.file.as_ref().filter(|_| !source.is_named_by_owner || self.needs_file(sought)) else {
             return;
         };
@@ -234,16 +234,6 @@ impl Saving<'_> {
         let known = overlay_entry(subject, config).cloned();
         if let Some(known) = known.clone().filter(|known| known.file_for(subject) == named.file) {
             return self.set(&mut config.overlays, Some(known.clone()), known);
-        }
-
-        // The entry of another workload may answer for this one too.
-        let saved = Naming { named_by: None, ..flags.without_source() };
-        let is_answered = identify(sought, snapshot, &saved)
-            .is_ok_and(|found| found.naming.file.is_some() && found.pipeline == source.pipeline);
-        let is_for_all =
-            |entry: &OverlayEntry| entry.file_for(subject).is_none() || entry.site().serves_every_user(subject.live);
-        if is_answered && config.overlays.iter().all(is_for_all) {
-            return;
         }
 
         let entry = OverlayEntry {

@@ -51,7 +51,7 @@ impl AnswerCommands {
     fn hint(&self, offer: &Offer) -> Hint {
         let command =
             offer.covered.iter().fold(Suggestion::kapr("commit"), |command, (workload, _)| command.on(workload));
-        let force = if offer.is_refuted { " --force" } else { "" };
+        let force = if offer.refuted_by.is_some() { " --force" } else { "" };
         let flags = format!(" --from git{}{}{force} --yes", self.flags, self.flags_of(&offer.answer));
         hint![format!("if this cluster deploys {} ({}): ", offer.answer, describe(offer)), command.with_flags(&flags)]
     }
@@ -93,5 +93,7 @@ pub(crate) fn describe(offer: &Offer) -> String {
     } else {
         String::new()
     };
-    format!("{role}{fit}{reach}")
+    let other = offer.refuted_by.as_ref().filter(|workload| **workload != offer.covered[0].0);
+    let objection = other.map_or_default(|workload| format!("; {workload} fits another candidate better"));
+    format!("{role}{fit}{reach}{objection}")
 }

@@ -182,7 +182,7 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], scope: Scope<'_>
     };
     if feature == RbacFeature::ReadOwners {
         let limitation =
-            format!("commit and --from git may have to guess a source: no permission to {}", describe(missing));
+            format!("commit and --from git may have to ask for a source: no permission to {}", describe(missing));
         return vec![if missing.is_empty() {
             Check::pass(id, "you may read Argo CD and Flux objects")
         } else {

@@ -82,8 +82,10 @@ impl Answers<'_> {
                 refuted.insert(workload, error);
             }
         }
-        // Many workloads look the same in all environments, so they rely on what the others show.
-        let is_confirmed = judged.values().any(|one| matches!(one.verdict, Verdict::Confirmed));
+        // Many workloads look the same in all environments, so they rely on what the others show. Only a plain path is
+        // saved for each workload by itself.
+        let is_for_each = flags.file.is_some() && !flags.has_pattern();
+        let is_confirmed = is_for_each && judged.values().any(|one| matches!(one.verdict, Verdict::Confirmed));
         if !is_confirmed && let Some(error) = refuted.values().next().cloned() {
             let others = std::mem::take(&mut judged).into_keys().filter(|workload| !is_undo(workload));
             refuted.extend(others.map(|workload| (workload, error.clone())));

@@ -32,8 +32,9 @@ pub(super) async fn ask_for_source<'a>(
 
         let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         let Some(offer) = index.and_then(|index| offers.get(index)) else { continue };
-        let doubt = format!("Another candidate fits the cluster better. Does it deploy {}?", offer.answer);
-        if !offer.is_refuted || is_affirmed(&doubt).await? {
+        let Some(workload) = &offer.refuted_by else { return Ok(Some(offer)) };
+        let doubt = format!("{workload} fits another candidate better. Does this cluster deploy {}?", offer.answer);
+        if is_affirmed(&doubt).await? {
             return Ok(Some(offer));
         }
     }

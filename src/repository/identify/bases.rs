@@ -15,6 +15,10 @@ use crate::repository::render::build::Build;
 /// The parts of a kustomization that can change the resources of its bases.
 const PATCHING_FIELDS: [&str; 4] = ["patch", "components", "replacements", "transformers"];
 
+/// Those that can change other fields of a workload, apart from its name and namespace.
+const CHANGING_FIELDS: [&str; 8] =
+    ["patch", "components", "replacements", "transformers", "images", "replicas", "labels", "common"];
+
 /// The bases of a workload's overlays.
 #[derive(Default)]
 pub(super) struct Bases {
@@ -37,7 +41,7 @@ impl Bases {
             match &catalog.roots(base)[..] {
                 [only] if only == base => {}
                 [only] if !is_sibling_stage(base, only) && !overrides(subject, only, base) => {
-                    bases.alike.extend(catalog.inputs(&Build::of_file(only)).has_transformers.then_some(pipeline));
+                    bases.alike.extend(has_field(subject, only, base, &CHANGING_FIELDS).then_some(pipeline));
                 }
                 _ => bases.distinct.push(pipeline),
             }
@@ -79,16 +83,20 @@ pub(super) fn withdraw_overridden(subject: Subject<'_>, candidates: &mut [Candid
 
 /// Whether an overlay builds on the base, and may set the workload's resources.
 fn overrides(subject: Subject<'_>, overlay: &str, base: &str) -> bool {
-    let catalog = subject.catalog;
-    let text = |file: &str| catalog.files.text(file).unwrap_or_default();
-    let [of_overlay, of_base] = [overlay, base].map(|file| catalog.inputs(&Build::of_file(file)));
-
-    let mut between = catalog.readers(base).filter(|reader| of_overlay.kustomizations.contains(*reader));
-    if !between.any(|reader| PATCHING_FIELDS.iter().any(|field| text(reader).contains(field))) {
+    if !has_field(subject, overlay, base, &PATCHING_FIELDS) {
         return false;
     }
 
+    let text = |file: &str| subject.catalog.files.text(file).unwrap_or_default();
+    let [of_overlay, of_base] = [overlay, base].map(|file| subject.catalog.inputs(&Build::of_file(file)));
     let definitions = subject.definitions();
     let may_be_for_it = |file: &str| is_kustomization(file) || definitions.contains(file) || !is_manifest(text(file));
     of_overlay.files.difference(&of_base.files).any(|file| may_be_for_it(file) && mentions_resources(text(file)))
+}
+
+/// Whether the overlay, or a kustomization between it and the base, mentions one of the fields.
+fn has_field(Subject { catalog, .. }: Subject<'_>, overlay: &str, base: &str, fields: &[&str]) -> bool {
+    let of_overlay = catalog.inputs(&Build::of_file(overlay));
+    let between = catalog.readers(base).filter(|reader| of_overlay.kustomizations.contains(*reader));
+    between.filter_map(|reader| catalog.files.text(reader)).any(|text| fields.iter().any(|field| text.contains(field)))
 }

@@ -61,8 +61,11 @@ impl Fit {
         if !amounts.is_empty() && !history.has_all_deployable(&files) {
             amounts.clear();
         }
-        let has_gap = !facts.fields().is_empty() || !amounts.is_empty();
-        for edits in &if has_gap { history.deployable(&files) } else { Vec::new() } {
+        let has_gap = |facts: &Mismatch, amounts: &BTreeSet<String>| !facts.fields().is_empty() || !amounts.is_empty();
+        let mut revisions = if has_gap(&facts, &amounts) { history.deployable(&files) } else { Vec::new() };
+
+        // The oldest revision is the likeliest to be deployed.
+        while let Some(edits) = &revisions.pop().filter(|_| has_gap(&facts, &amounts)) {
             let revision = Snapshot { edits, ..snapshot };
             if may_differ(snapshot, revision, &files)
                 && let Some(earlier) = comparable(subject, revision, pipeline)
@@ -126,7 +129,7 @@ impl<'a> Live<'a> {
     fn of(live: &'a LiveSource, leaf: &Build) -> Option<Self> {
         match (&live.release, leaf) {
             (Some(release), Build::Helm(_)) => Some(Self { object: &release["config"], is_values: true }),
-            _ => live.workload.get("spec").map(|_| Self { object: &live.workload, is_values: false }),
+            _ => live.workload["spec"].is_object().then_some(Self { object: &live.workload, is_values: false }),
         }
     }
 
@@ -167,15 +170,16 @@ impl<'a> Live<'a> {
         deployed
     }
 
-    /// Helm keeps every key that it is given, and `--set` may add any.
+    /// `--set` or a webhook may add any amount. Helm keeps every key that it is given.
     fn contradictions(self, source: &Value, facts: &Mismatch, mut amounts: BTreeSet<String>) -> BTreeSet<String> {
-        if !self.is_values {
-            return facts.contradicted().cloned().chain(amounts).collect();
-        }
-
         let own = amounts_in(source);
-        amounts.retain(|field| own.contains_key(field));
-        facts.source.keys().cloned().chain(amounts).collect()
+        let lacks_all = own.is_empty() && !self.is_values;
+        amounts.retain(|field| lacks_all || own.contains_key(field));
+
+        if self.is_values {
+            return facts.source.keys().cloned().chain(amounts).collect();
+        }
+        facts.contradicted().cloned().chain(amounts).collect()
     }
 }
 

@@ -19,8 +19,8 @@ pub(crate) struct Offer {
     /// The fields in which it differs from the first workload. `None` if it was not compared.
     pub differences: Option<String>,
     pub is_base: bool,
-    /// The cluster contradicts it, and fits another candidate.
-    pub is_refuted: bool,
+    /// A workload that contradicts it, and fits another candidate.
+    pub refuted_by: Option<WorkloadRef>,
     /// The workloads that it serves, each with its expansion. The first workload comes first.
     pub covered: Vec<(WorkloadRef, Answer)>,
 }
@@ -42,12 +42,15 @@ pub(crate) fn offers(questions: &[&SourceQuestion]) -> Vec<Offer> {
 
     let mut offers = Vec::new();
     for (candidate, literal) in candidates.take(MAX_CANDIDATES) {
-        let variants = variants(literal, &first.names).into_iter().map(|answer| Offer {
-            covered: covered(questions, &answer, candidate),
-            answer,
-            differences: candidate.fit.as_ref().map(Fit::fields),
-            is_base: candidate.role == Role::Base,
-            is_refuted: candidate.is_refuted,
+        let variants = variants(literal, &first.names).into_iter().map(|answer| {
+            let served = served(questions, &answer, candidate);
+            Offer {
+                answer,
+                differences: candidate.fit.as_ref().map(Fit::fields),
+                is_base: candidate.role == Role::Base,
+                refuted_by: served.iter().find(|one| one.candidate.is_refuted).map(|one| one.question.workload.clone()),
+                covered: served.into_iter().map(|one| (one.question.workload.clone(), one.expansion)).collect(),
+            }
         });
         // Of those that serve equally many, this takes the first.
         offers.extend(variants.rev().max_by_key(|offer| offer.covered.len()));
@@ -75,29 +78,31 @@ fn variants(literal: &Answer, names: &[String]) -> Vec<Answer> {
 
 /// Empty unless the answer selects `own` for the first question.
 ///
-/// Files that name no namespace serve only one, and values files only one release.
-fn covered(questions: &[&SourceQuestion], answer: &Answer, own: &Candidate) -> Vec<(WorkloadRef, Answer)> {
-    let mut served = Vec::new();
-    for (index, &question) in questions.iter().enumerate() {
+/// Files that name no namespace serve only one, and values files only one release. A workload that fits another
+/// candidate gets a question of its own, unless the entry for the first workload would apply to it anyway.
+fn served<'a>(questions: &[&'a SourceQuestion], answer: &Answer, own: &Candidate) -> Vec<Served<'a>> {
+    let serve = |question: &&'a SourceQuestion| {
         let mut expansions = question.names.iter().map(|name| answer.with_paths(|path| path.replace(NAME, name)));
-        match expansions.find_map(|expansion| Some((question.selected_by(&expansion)?, expansion))) {
-            Some((candidate, _)) if index == 0 && candidate != own => return Vec::new(),
-            None if index == 0 => return Vec::new(),
-            Some((candidate, expansion)) if own.is_refuted || !candidate.is_refuted => {
-                served.push(Served { question, candidate, expansion });
-            }
-            _ => {}
-        }
-    }
+        expansions
+            .find_map(|expansion| Some(Served { question, candidate: question.selected_by(&expansion)?, expansion }))
+    };
+    let Some(first) = serve(&questions[0]).filter(|first| first.candidate == own) else { return Vec::new() };
+
+    let is_for_each_workload = matches!(answer, Answer::File(_)) && *answer == first.expansion;
+    let mut served = questions.iter().filter_map(serve).collect::<Vec<_>>();
+    served.retain(|one| {
+        let has_same_entry = !is_for_each_workload && one.scope().0 == first.scope().0;
+        own.is_refuted || !one.candidate.is_refuted || has_same_entry
+    });
 
     let mut scopes = BTreeMap::<_, BTreeSet<_>>::new();
     for one in &served {
-        scopes.entry(&one.expansion).or_default().insert(one.scope());
+        scopes.entry(one.expansion.clone()).or_default().insert(one.scope());
     }
-    let is_certain = |one: &&Served<'_>| {
-        one.scope() == served[0].scope() || one.candidate.names_namespace || scopes[&one.expansion].len() == 1
-    };
-    served.iter().filter(is_certain).map(|one| (one.question.workload.clone(), one.expansion.clone())).collect()
+    served.retain(|one| {
+        one.scope() == first.scope() || one.candidate.names_namespace || scopes[&one.expansion].len() == 1
+    });
+    served
 }
 
 struct Served<'a> {
@@ -106,8 +111,8 @@ struct Served<'a> {
     expansion: Answer,
 }
 
-impl Served<'_> {
-    fn scope(&self) -> (&str, Option<&String>) {
+impl<'a> Served<'a> {
+    fn scope(&self) -> (&'a str, Option<&'a String>) {
         let is_release = matches!(self.expansion, Answer::Release { .. });
         (&self.question.workload.namespace, self.question.release.as_ref().filter(|_| is_release))
     }

@@ -99,7 +99,7 @@ impl<'a> InstalledValues<'a> {
     }
 
     /// Whether `values` are consistent with the release, and have its values at some of the paths.
-    fn is_supplier(&self, values: &Value, paths: &[JsonPath]) -> bool {
+    pub(super) fn is_supplier(&self, values: &Value, paths: &[JsonPath]) -> bool {
         self.count_supplied(values, paths) > 0
             && contradictions(values, self.config) == 0
             && !self.has_other_image(values)

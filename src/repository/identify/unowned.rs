@@ -99,7 +99,8 @@ fn defining_files<'a>(subject: Subject<'a>, naming: &Naming) -> BTreeSet<&'a str
 
 /// Whether Helm may have rendered the workload without a kustomization.
 pub(super) fn has_own_chart(subject: Subject<'_>) -> bool {
-    subject.live.release_name().is_some() || subject.local_charts().iter().any(|chart| !is_inflated(subject, chart))
+    let is_installed = subject.live.release_name().is_some() || subject.live.release.is_some();
+    is_installed || subject.local_charts().iter().any(|chart| !is_inflated(subject, chart))
 }
 
 fn is_inflated(subject: Subject<'_>, chart: &str) -> bool {

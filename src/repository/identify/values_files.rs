@@ -67,6 +67,7 @@ pub(super) fn candidates(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &
         let mut helm = helm_build(subject, file);
         if is_compared {
             helm.files.splice(..0, common_files(subject, snapshot, file));
+            installed.into_iter().for_each(|installed| add_further_layers(installed, &files, &mut helm.files));
         }
 
         let role = match installed {
@@ -88,7 +89,7 @@ pub(super) fn candidates(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &
     }
 
     // Without the installed values, only a render shows which of them have the workload.
-    if installed.is_none() && subject.live.workload.get("spec").is_some() {
+    if installed.is_none() && subject.live.workload["spec"].is_object() {
         candidates.retain(|one| one.fit.is_some() || one.role != Role::Defaults);
     }
     candidates
@@ -176,6 +177,25 @@ fn has_name(file: &str, names: &[String]) -> bool {
 /// Whether the file looks like a layer below one of the others.
 fn is_common(file: &str, all: &[&str]) -> bool {
     looks_shared(file) && all.iter().any(|other| *other != file && other.starts_with(folder(file)))
+}
+
+/// Puts those of the `files` below the last layer that supply what the layers lack, but are no source by themselves.
+fn add_further_layers(installed: InstalledValues<'_>, files: &[&str], layers: &mut Vec<String>) {
+    let Some(last) = layers.last().map(|last| installed.values_of(last)) else { return };
+    let own = json::leaves(&last).into_keys().filter(|path| !json::get(installed.config, path).is_null());
+    let own = own.collect::<Vec<_>>();
+
+    for file in files.iter().take(MAX_COMPARED) {
+        let values = installed.values_of(file);
+        let lacks_own_key = own.iter().any(|path| json::get(&values, path).is_null());
+        let merged = installed.merged(layers);
+        let mut missing = installed.differing_paths(&merged);
+        missing.retain(|path| json::get(&merged, path).is_null());
+
+        if lacks_own_key && installed.is_supplier(&values, &missing) {
+            layers.insert(layers.len() - 1, (*file).to_owned());
+        }
+    }
 }
 
 /// The other files beside or above `file` that look shared and whose keys are all installed, if that is known, in Helm's order.

@@ -98,6 +98,7 @@ fn overlay(patch: &str, more: &str) -> WorkTree {
     WorkTree::new(&BASE).with(&[
         ("base/web.yaml", &deployments),
         ("prod/kustomization.yaml", &format!("resources: [../base]\nnamespace: shop\npatches:\n{patches}{more}")),
+        (CONFIG_FILE, "overlays: [{namespace: shop, path: prod}]\n"),
     ])
 }
 

@@ -93,6 +93,7 @@ fn an_item_without_a_name_is_found_after_git_has_moved_it() {
     let both = format!("{{nodes: [{{role: primary, resources: {{requests: {{cpu: 8}}}}}}, {replica}]}}");
     let mut tree = operated(CACHE, &both, &[stateful_set("db", "main", ONE_CORE)]);
     tree.live.workload["spec"]["nodes"] = json_documents(&replica).into();
+    tree.options.naming.file = Some("db.yaml".to_owned());
     let nodes = &new_spec(&tree).unwrap()["nodes"];
     assert_eq!([0, 1].map(|index| nodes[index]["resources"]["requests"]["cpu"].clone()), [json!(8), json!("250m")]);
 }

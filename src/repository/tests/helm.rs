@@ -158,7 +158,7 @@ pub(super) fn stored_release(config: &Value) -> Value {
 
 #[test]
 #[ignore = "needs kubectl and helm"]
-fn the_release_secret_supplies_the_chart_and_identifies_the_cluster() {
+fn the_release_secret_supplies_the_chart_and_orders_the_answers() {
     let base = helm_release("  values: {resources: {requests: {cpu: 100m}}}\n");
     let mut tree = WorkTree::new(&[BASE[0], ("base/web.yaml", &base)]).flux("helm", "web");
     for name in ["test", "prod"] {
@@ -167,7 +167,8 @@ fn the_release_secret_supplies_the_chart_and_identifies_the_cluster() {
     }
     assert!(tree.refusal().contains("matches several sources"));
     tree.live.release = Some(stored_release(&json!({"host": "prod"})));
-    assert_eq!(tree.edit(&["prod/host.yaml"]).unverified(), None);
+    tree.options.naming.file = Some(tree.choices().remove(0));
+    assert_eq!(tree.edit(&[CONFIG_FILE, "prod/host.yaml"]).unverified(), None);
     let cpu = |overlay| {
         tree.render(&format!("kubectl kustomize {overlay}"))[0]["spec"]["values"]["resources"]["requests"]["cpu"]
             .clone()
@@ -245,7 +246,7 @@ fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
         ("chart/values-test.yaml", LARGER_RESOURCES),
     ];
     let mut tree = installed(&files, &format!("{LARGER_RESOURCES}image: {{tag: abc}}\n"));
-    assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
+    assert_eq!(tree.choices()[..2], ["chart/values-test.yaml", "chart/values-prod.yaml"]);
     tree.options.naming.values_file = Some("chart/values-test.yaml".to_owned());
     tree.assert_edit(&[CONFIG_FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
 }
@@ -254,33 +255,9 @@ fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
 #[case::image("image: {repository: api}\nresources: {requests: {cpu: 150m}}\n")]
 #[case::resources("image: {repository: web}\nresources: {requests: {cpu: 1}}\n")]
 #[ignore = "needs helm"]
-fn the_file_that_equals_the_installed_values_is_preferred(#[case] other: &str) {
+fn the_file_that_equals_the_installed_values_is_offered_first(#[case] other: &str) {
     let values = format!("image: {{repository: web}}\n{LARGER_RESOURCES}");
     installed(&[("a.yaml", other), ("b.yaml", &values)], &values).edit(&["b.yaml"]);
-}
-
-#[rstest]
-#[case::lookalike("replicas: 9\n", 1)]
-#[case::ruled_out("replicas: 9\nenv: prod\n", 0)]
-#[ignore = "needs helm"]
-fn a_choice_by_volatile_values_is_named(#[case] other: &str, #[case] notes: usize) {
-    let tree = installed(&[("prod.yaml", other), ("test.yaml", "replicas: 2\n")], "replicas: 2\n");
-    assert_eq!(tree.place().unwrap().unread.len(), notes);
-}
-
-#[test]
-fn a_hotfix_does_not_make_the_release_another_environment() {
-    let mut tree = installed(&[("prod.yaml", "replicas: 9\n"), ("test.yaml", "replicas: 2\n")], "replicas: 2\n");
-    tree.live.release.as_mut().unwrap()["earlier"] = json!([{"config": {"replicas": 9}}]);
-    assert_eq!(tree.without_tools().choices().len(), 2);
-}
-
-#[test]
-#[ignore = "needs helm"]
-fn a_committed_value_does_not_make_another_environment_the_closest() {
-    let committed = LARGER_RESOURCES.replace("150m", "250m");
-    let tree = installed(&[("prod.yaml", &committed), ("test.yaml", LARGER_RESOURCES)], LARGER_RESOURCES);
-    assert!(tree.refusal().ends_with("several sources: prod.yaml, test.yaml"));
 }
 
 #[test]
@@ -292,19 +269,20 @@ fn a_values_file_is_matched_despite_a_tag_from_the_command_line() {
     tree.assert_edit(&["chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
 }
 
-#[rstest]
-#[case::only_a_tag(&[("prod.yaml", "image: {tag: v1}\n")], "image: {tag: abc}\n", "differ from prod.yaml")]
-#[case::resources_from_a_flag(&[("a.yaml", "env: a\n")], "env: a\nresources: {requests: {cpu: 1}}\n", "the resources of the installed release differ from a.yaml")]
-#[case::volatile_layer(&[("a.yaml", "team: a\nreplicas: 9\n"), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n", "may be shared")]
-#[case::common_layer(&[("a.yaml", "team: a\n"), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n", "may be shared")]
+#[test]
 #[ignore = "needs helm"]
-fn a_file_that_the_release_does_not_confirm_is_refused(
-    #[case] files: &[(&str, &str)],
-    #[case] config: &str,
-    #[case] want: &str,
-) {
-    let refusal = installed(files, config).refusal();
-    assert!(refusal.starts_with("cannot confirm") && refusal.ends_with(want), "{refusal}");
+fn the_only_file_is_refused_if_a_flag_has_set_the_resources() {
+    let refusal = installed(&[("a.yaml", "env: a\n")], "env: a\nresources: {requests: {cpu: 1}}\n").refusal();
+    assert!(refusal.ends_with("the resources of the installed release differ from a.yaml"), "{refusal}");
+}
+
+#[rstest]
+#[case::overridden("team: a\nreplicas: 9\n", "a.yaml + b.yaml")]
+#[case::side_by_side("team: a\n", "b.yaml + a.yaml")]
+fn the_layers_of_a_release_are_offered_together(#[case] first: &str, #[case] want: &str) {
+    let tree = installed(&[("a.yaml", first), ("b.yaml", "replicas: 2\n")], "team: a\nreplicas: 2\n").without_tools();
+    assert_eq!(tree.choices()[0], want);
+    assert!(tree.choices().contains(&"a.yaml + b.yaml".to_owned()));
 }
 
 #[test]
@@ -313,9 +291,9 @@ fn a_named_file_that_a_later_file_overrides_is_refused() {
     let (common, prod) = (format!("team: shop\n{RESOURCES}"), format!("env: prod\n{LARGER_RESOURCES}"));
     let mut tree = installed(&[("common.yaml", &common), ("prod.yaml", &prod)], &format!("team: shop\n{prod}"));
     tree.options.naming.values_file = Some("common.yaml".to_owned());
-    assert!(tree.refusal().contains("the installed release has the resources from prod.yaml"));
+    assert!(tree.refusal().ends_with("and fits prod.yaml"), "{}", tree.refusal());
     tree.options.naming.values_file = Some("prod.yaml".to_owned());
-    assert!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified().unwrap().contains("also has values from common.yaml"));
+    assert_eq!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified(), None);
     let rendered = tree.render("helm template web chart -f common.yaml -f prod.yaml");
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "250m");
 }
@@ -390,8 +368,7 @@ fn a_values_file_that_fails_to_render_is_not_ruled_out() {
         tree.put(&format!("argo/{name}.yaml"), &application("web", &source));
     }
     tree.put("chart/values-prod.yaml", "invalid: true\n");
-    let refusal = tree.refusal();
-    assert!(refusal.contains("(argo/prod.yaml) may be its source too, but cannot be rendered"), "{refusal}");
+    assert_eq!(tree.choices(), ["chart/values-test.yaml", "argo/prod.yaml"]);
 }
 
 #[test]
@@ -405,8 +382,7 @@ fn an_app_of_apps_environment_that_fails_to_render_is_not_ruled_out() {
         ("root/values-test.yaml", values),
         ("root/values-prod.yaml", "web: {}\n"),
     ]);
-    let refusal = tree.refusal();
-    assert!(refusal.contains("(root/values-prod.yaml) may be its source too, but cannot be rendered"), "{refusal}");
+    assert_eq!(tree.choices().pop().unwrap(), "root/values-prod.yaml");
     tree.options.naming.file = Some("root/values-test.yaml".to_owned());
     assert_eq!(tree.edit(&[CONFIG_FILE, "root/values-test.yaml"]).unverified(), None);
 }

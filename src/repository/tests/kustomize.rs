@@ -171,9 +171,8 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] fields: String) {
     tree.live.workload = render_prod(&tree).remove(0);
     // The generator's file is missing, so the render fails.
     tree.put("prod/kustomization.yaml", &format!("{kustomization}secretGenerator: [{{name: db, envs: [.env]}}]\n"));
-    let refusal = tree.refusal();
-    assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
-    tree.options.naming.file = Some("test".to_owned());
+    assert!(tree.choices().contains(&"prod".to_owned()));
+    tree.put(CONFIG_FILE, "overlays: [{namespace: shop, path: test}]\n");
     assert_eq!(tree.place().unwrap().unverified(), None);
 }
 
@@ -232,7 +231,7 @@ fn a_stage_on_which_another_builds_is_an_environment_of_its_own() {
     ];
     let mut tree = WorkTree::new(&BASE).with(&overlays).argo("web");
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
-    assert!(matches!(tree.place(), Err(PlacementError::Unconfirmed { .. })));
+    assert_eq!(tree.choices(), ["staging", "prod"]);
 
     tree.options.naming.file = Some("prod".to_owned());
     assert!(matches!(tree.place(), Err(PlacementError::Shared { .. })));

@@ -210,7 +210,12 @@ impl WorkTree {
             saved = repository.set_config(&config)?;
         }
 
-        let mut placement = repository.place(&workload, &self.live, &desired, &self.answered(&repository))?;
+        let mut placement = match repository.place(&workload, &self.live, &desired, &self.options) {
+            Err(PlacementError::UnknownSource(_)) => {
+                repository.place(&workload, &self.live, &desired, &self.answered(&repository))?
+            }
+            result => result?,
+        };
         placement.files.extend(saved.map_or_default(|saved| saved.files));
         Ok(placement)
     }
@@ -231,9 +236,10 @@ impl WorkTree {
 
     #[track_caller]
     fn question(&self) -> SourceQuestion {
-        match self.identify() {
+        let (repository, workload, desired) = self.request();
+        match repository.place(&workload, &self.live, &desired, &self.options) {
             Err(PlacementError::UnknownSource(question)) => *question,
-            other => panic!("{:?}", other.map(|source| source.pipeline.label())),
+            other => panic!("{other:?}"),
         }
     }
 
@@ -253,8 +259,13 @@ impl WorkTree {
     fn edit(&mut self, files: &[&str]) -> Placement {
         let placement = self.place().unwrap();
         assert_eq!(placement.files.keys().collect::<Vec<_>>(), files);
+        let is_unnamed = !self.options.naming.names_source() && self.live.owner().is_none();
+        let options = if is_unnamed { self.answered(&self.request().0) } else { self.options.clone() };
+
         placement.files.iter().for_each(|(file, text)| self.put(file, text));
+        let earlier = std::mem::replace(&mut self.options, options);
         assert_eq!(self.place().unwrap().files, Edits::new());
+        self.options = earlier;
         placement
     }
 

@@ -51,7 +51,7 @@ fn offers_for(repository: &Repository, queries: &[SourceQuery]) -> Vec<Offer> {
 }
 
 #[rstest]
-#[case::a_directory("SITE/NAME-app.yaml", "shop", "prod")]
+#[case::a_directory("SITE/xNAME.yaml", "shop", "prod")]
 #[case::a_folder_for_each("apps/NAME/SITE.yaml", "shop", "apps/{name}/prod.yaml")]
 #[case::a_namespace_for_each("apps/NAME/SITE.yaml", "team-NAME", "apps/{name}/prod.yaml")]
 #[case::a_values_file_for_each("apps/NAME/values-SITE.yaml", "shop", "apps/{name}/values-prod.yaml")]
@@ -61,7 +61,8 @@ fn one_answer_serves_all_services_and_every_user(#[case] layout: &str, #[case] n
     let mut repository = tree.request().0;
 
     let offers = offers_for(&repository, &queries);
-    let answers = offers.iter().map(|offer| (offer.answer.to_string(), offer.covered.len(), offer.is_refuted));
+    let answers =
+        offers.iter().map(|offer| (offer.answer.to_string(), offer.covered.len(), offer.refuted_by.is_some()));
     assert_eq!(answers.collect::<Vec<_>>(), [(want.to_owned(), 3, false), (want.replace("prod", "test"), 3, true)]);
 
     let mut config = repository.config().unwrap();
@@ -69,7 +70,10 @@ fn one_answer_serves_all_services_and_every_user(#[case] layout: &str, #[case] n
         let options = PlacementOptions { naming: offers[0].answer.naming(), ..PlacementOptions::default() };
         repository.declare(&mut config, &SourceQuery { options, ..query.clone() }, true);
     }
-    assert_eq!(config.overlays.len() + config.releases.len(), if namespace == "shop" { 1 } else { 3 });
+    assert_eq!(
+        config.overlays.len() + config.releases.len(),
+        if namespace == "shop" && want != "prod" { 1 } else { 3 }
+    );
     repository.set_config(&config).unwrap();
 
     for query in &mut queries {
@@ -95,11 +99,18 @@ fn files_without_a_namespace_serve_only_one_of_two_namesakes() {
     assert!(best.covers(&queries[2].workload) && !best.covers(&namesake.workload));
 }
 
-#[test]
-fn a_workload_that_fits_another_environment_is_asked_about_by_itself() {
-    let (tree, mut queries) = services("apps/NAME/SITE.yaml", "shop");
+#[rstest]
+#[case::a_path_leaves_it_out("SITE/xNAME.yaml", false)]
+#[case::a_pattern_would_apply_anyway("apps/NAME/SITE.yaml", true)]
+fn a_workload_that_fits_another_environment_is_not_answered_for_silently(
+    #[case] layout: &str,
+    #[case] is_covered: bool,
+) {
+    let (tree, mut queries) = services(layout, "shop");
     queries[1].live.workload["spec"]["template"]["spec"]["containers"][0]["args"] = json!(["test"]);
 
-    let best = offers_for(&tree.request().0, &queries).remove(0);
-    assert!(best.covers(&queries[2].workload) && !best.covers(&queries[1].workload));
+    let repository = tree.request().0;
+    let best = offers_for(&repository, &queries).remove(0);
+    assert!(best.covers(&queries[2].workload));
+    assert_eq!([best.covers(&queries[1].workload), best.refuted_by.is_some()], [is_covered; 2]);
 }

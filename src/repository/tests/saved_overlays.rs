@@ -42,7 +42,7 @@ fn another_workload_of_the_namespace_needs_no_entry() {
     let mut tree = after_choosing_eu();
     tree.workload_name = "api";
     tree.live.workload["metadata"]["name"] = json!("api");
-    tree.edit(&["eu/all.yaml"]);
+    assert_eq!(tree.identify().unwrap().pipeline.label(), "eu/all.yaml");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn another_cluster_is_asked_and_told_about_the_entry() {
     let mut tree = after_choosing_eu();
     tree.live.cluster = "us-1".to_owned();
 
-    assert_eq!(tree.choices(), ["eu/all.yaml", "us/all.yaml"]);
+    assert_eq!(tree.choices(), ["us/all.yaml", "eu/all.yaml"]);
     assert_eq!(
         tree.first_advice().unmatched_entries,
         ["the entry for eu in .kapr.yaml is for another cluster than this one"]

@@ -7,7 +7,7 @@ const CHART: &str = "apiVersion: v2\nname: web\nversion: 1.0.0\n";
 /// A release whose values are in no single file, because CI adds `--set`.
 fn installed_with_a_flag(template: &str) -> WorkTree {
     let files = [("chart/Chart.yaml", CHART), ("chart/templates/web.yaml", template), ("prod.yaml", "site: www\n")];
-    let mut tree = WorkTree::new(&files).without_tools();
+    let mut tree = WorkTree::new(&files).with(&[("test.yaml", "site: test\n")]).without_tools();
     tree.live.workload = json_documents(WEB).remove(0);
     tree.live.workload["metadata"] = json!({"annotations": {"meta.helm.sh/release-name": "web"}});
     tree.live.release = Some(json!({"chart": {"metadata": {"name": "web"}}, "config": {"site": "www", "build": "7"}}));
@@ -20,24 +20,19 @@ fn with_values() -> String {
 
 #[test]
 fn a_chart_that_hard_codes_its_resources_gets_no_declaration() {
-    let advice = installed_with_a_flag(WEB).advice();
-    assert_eq!(advice.question, None);
-    assert!(advice.setup.is_some());
-
-    let advice = installed_with_a_flag(&with_values()).advice();
-    assert!(matches!(advice.question, Some(Question::Release { .. })));
-    assert_eq!(advice.setup, None);
+    assert!(installed_with_a_flag(WEB).first_advice().setup.is_some());
+    assert_eq!(installed_with_a_flag(&with_values()).choices()[0], "prod.yaml");
 }
 
 #[test]
-fn an_entry_with_a_wrong_name_is_pointed_out_and_is_no_helmfile() {
+fn an_entry_for_another_namespace_is_pointed_out_and_is_no_helmfile() {
     let mut tree = installed_with_a_flag(&with_values());
-    tree.put(CONFIG_FILE, "releases:\n- name: wbe\n  chart: chart\n  valuesFiles: [prod.yaml]\n");
+    tree.put(CONFIG_FILE, "releases:\n- name: web\n  namespace: shpo\n  chart: chart\n  valuesFiles: [prod.yaml]\n");
 
     assert!(tree.request().0.catalog.helmfiles.releases.is_empty());
     assert_eq!(
-        tree.advice().unmatched_entries,
-        ["the entry for release wbe in .kapr.yaml does not apply, because this release is shop/web"]
+        tree.first_advice().unmatched_entries,
+        ["the entry for release shpo/web in .kapr.yaml does not apply, because this release is shop/web"]
     );
 }
 

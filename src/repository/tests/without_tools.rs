@@ -43,7 +43,7 @@ fn a_manifest_that_is_nested_too_deeply_is_named() {
 fn identical_candidates_need_a_flag_or_an_owner() {
     let files = [("a/web.yaml", WEB), ("b/web.yaml", WEB), ("argo/b.yaml", &application("web-b", "{path: b}"))];
     let mut named = tree(&files[..2]);
-    assert!(named.refusal().ends_with("matches several sources: a/web.yaml, b/web.yaml"));
+    assert_eq!(named.choices(), ["a/web.yaml", "b/web.yaml"]);
     named.options.naming.file = Some("b/web.yaml".to_owned());
     named.edit(&[CONFIG_FILE, "b/web.yaml"]);
     tree(&files).argo("web-b").edit(&["b/web.yaml"]);
@@ -235,7 +235,7 @@ fn every_copy_that_no_fact_contradicts_is_advised() {
     let copies = ["a.yaml", "b.yaml", "c.yaml", "d.yaml"].map(|file| (file, older.as_str()));
     let mut tree = tree(&copies).with(&[("e.yaml", WEB), ("f.yaml", &WEB.replace("app: web", "app: test"))]);
     tree.live.workload = json_documents(WEB).remove(0);
-    assert_eq!(tree.choices(), ["a.yaml", "b.yaml", "c.yaml", "d.yaml", "e.yaml"]);
+    assert_eq!(tree.choices(), ["e.yaml", "a.yaml", "b.yaml", "c.yaml", "d.yaml"]);
 }
 
 #[test]
@@ -314,10 +314,7 @@ fn a_release_with_several_values_files_lists_them() {
     let mut tree = tree(&[("common.yaml", "team: a\n"), ("prod.yaml", "env: prod\n"), ("test.yaml", "env: test\n")]);
     tree.live.workload["metadata"]["annotations"]["meta.helm.sh/release-name"] = json!("web");
     tree.live.release = Some(json!({"config": {"team": "a", "env": "prod"}}));
-    assert_eq!(
-        tree.refusal(),
-        "no single file has all the values of Helm release web; some are in common.yaml, prod.yaml"
-    );
+    assert_eq!(tree.choices(), ["common.yaml + prod.yaml", "common.yaml + test.yaml", "prod.yaml + common.yaml"]);
 }
 
 #[cfg(unix)]

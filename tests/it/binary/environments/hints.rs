@@ -75,13 +75,12 @@ pub fn true_answer(scenario: &Scenario, result: &Value) -> Option<Result<Vec<Str
     let answers = hints.map(|hints| hints.iter().map(text).filter(|hint| hint.starts_with(ANSWER)).collect::<Vec<_>>());
     let answers = answers.into_iter().find(|answers| !answers.is_empty())?;
 
+    // If all environments deploy one path, the answer is the file that declares this cluster's owner.
     let truth = words(&scenario.declaration()).pop().unwrap();
+    let is_true = |source: String| source == truth || source.starts_with(&format!("clusters/{}/", scenario.live));
     let mut commands = answers.iter().map(|hint| words(hint.rsplit_once(COMMAND).unwrap().1));
-    Some(
-        commands
-            .find(|args| take_source_flags(&mut args.clone()).last() == Some(&truth))
-            .ok_or_else(|| answers.join("\n")),
-    )
+    let command = commands.find(|args| take_source_flags(&mut args.clone()).pop().is_some_and(is_true));
+    Some(command.ok_or_else(|| answers.join("\n")))
 }
 
 /// Removes the flags that name a source, and returns them with their values.

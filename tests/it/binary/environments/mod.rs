@@ -126,36 +126,30 @@ impl Trial {
         );
     }
 
-    /// Gives the true answer if kapr asks for the source.
-    fn answer(&mut self) {
-        let Some(answer) = self.question() else { return };
-        let args = match answer {
-            Ok(args) => args,
-            Err(offered) => return self.report(Violation::TrueAnswerFails, &format!("only {offered}")),
+    /// Gives the true answer to each question.
+    fn explore_answering(&mut self, attempt: &Attempt, renders: &Renders) {
+        let result = self.explore(attempt, renders, 0);
+        let args = match true_answer(&self.scenario, &result) {
+            None => return,
+            Some(Ok(args)) => args,
+            Some(Err(offered)) => return self.report(Violation::TrueAnswerFails, &format!("only {offered}")),
         };
 
         let args = std::iter::once("commit").chain(args.iter().map(String::as_str)).collect::<Vec<_>>();
         let output = self.workdir.run_in(&self.tree.root, &args);
         self.log.push(format!("$ kubectl kapr {}\n{}", args.join(" "), output.stderr));
         let is_only_saved = self.tree.git(&["show", "--format=", "--name-only"]) == ".kapr.yaml\n";
-        if output.code != Some(0) || !is_only_saved || self.question().is_some() {
+
+        let result = self.explore(attempt, renders, 0);
+        if output.code != Some(0) || !is_only_saved || true_answer(&self.scenario, &result).is_some() {
             self.report(Violation::TrueAnswerFails, &args.join(" "));
         }
     }
 
-    fn question(&self) -> Option<Result<Vec<String>, String>> {
-        let attempt = Attempt::propose("all", "--dry-run", "");
-        let args = std::iter::once("commit").chain(attempt.args.iter().map(String::as_str)).collect::<Vec<_>>();
-        let may_ask = !self.scenario.has_editable_owner();
-        let output = may_ask.then(|| self.workdir.run_in(&self.tree.root, &args))?;
-        true_answer(&self.scenario, &serde_json::from_str(&output.stdout).unwrap_or_default())
-    }
-
     /// `--strict` turns an edit that is not verified into a refusal, which may have a command.
     fn propose(&mut self, renders: &Renders) {
-        self.answer();
         for flags in ["", "--strict"] {
-            self.explore(&Attempt::propose("all", flags, ""), renders, 0);
+            self.explore_answering(&Attempt::propose("all", flags, ""), renders);
             if !self.scenario.can_be_verified() || self.verified.len() == self.scenario.workloads.len() {
                 return;
             }
@@ -163,8 +157,8 @@ impl Trial {
         self.report(Violation::NotVerifiedAfterHint, &format!("only {:?}", self.verified));
     }
 
-    /// Checks one command and each that it suggests, and then restores the repository.
-    fn explore(&mut self, attempt: &Attempt, before: &Renders, depth: usize) {
+    /// Checks one command and each that it suggests, and then restores the repository. Returns its result.
+    fn explore(&mut self, attempt: &Attempt, before: &Renders, depth: usize) -> Value {
         let start = self.tree.git(&["rev-parse", "HEAD"]);
         let args = std::iter::once("commit").chain(attempt.args.iter().map(String::as_str)).collect::<Vec<_>>();
         let output = self.workdir.run_in(&self.tree.root, &args);
@@ -201,6 +195,7 @@ impl Trial {
             }
         }
         self.tree.git(&["reset", "--quiet", "--hard", start.trim()]);
+        result
     }
 
     fn check_others(&mut self, attempt: &Attempt, before: &Renders, after: &Renders) {

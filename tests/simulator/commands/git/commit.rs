@@ -183,6 +183,7 @@ async fn a_new_patch_and_new_settings_are_part_of_their_commits() {
         .file("base/kustomization.yaml", "resources: [web.yaml]\n")
         .file("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n")
         .file("prod/kustomization.yaml", "resources: [../base]\nnamespace: shop\n")
+        .file(".kapr.yaml", "overlays:\n- {namespace: shop, path: prod}\n")
         .file("chart/values.yaml", "web:\n  resources: {}\n");
     let shop = validated(world).await;
     shop.git("mv web.yaml base");

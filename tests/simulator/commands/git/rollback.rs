@@ -24,6 +24,7 @@ async fn a_rejected_patch_is_removed_and_nothing_else_is_committed() {
         .file("base/kustomization.yaml", "resources: [web.yaml]\n")
         .file("shop/kustomization.yaml", "namespace: shop\nresources: [../base]\n")
         .file("staging/kustomization.yaml", "namespace: staging\nresources: [../base]\n")
+        .file(".kapr.yaml", "overlays: [{namespace: shop, path: shop}]\n")
         .start()
         .await;
     shop.git("mv web.yaml base");

@@ -94,7 +94,7 @@ async fn without_a_terminal_the_printed_command_only_saves_the_answer() {
 #[tokio::test(start_paused = true)]
 async fn a_contradicted_flag_needs_force_and_a_dry_run_saves_nothing() {
     let shop = on_branch().await;
-    shop.kapr(&format!("{PROPOSE} --file prod")).await.fails_with(7, &["--force"]);
+    assert_says(&shop.kapr(&format!("{PROPOSE} --file prod")).await.exits_with(7), &["--force"]);
     shop.kapr(&format!("{PROPOSE} --file prod --force --dry-run")).await.succeeds();
     assert_eq!(commits(&shop), 1);
 
@@ -158,8 +158,9 @@ async fn the_undo_of_a_run_edits_the_candidate_that_has_got_its_values() {
 async fn a_take_out_never_asks() {
     let shop = on_branch().await;
     shop.edit("prod/web.yaml", "cpu: 100m", "cpu: 50m");
+    shop.edit("solo.yaml", "value: info", "value: debug");
     shop.push_all();
 
     shop.kapr("commit -n shop --from git --drop-blocked --yes").await.succeeds();
-    assert_eq!(changed_files(&shop), "");
+    assert_eq!(changed_files(&shop), "solo.yaml");
 }
