@@ -44,7 +44,7 @@ mod memo;
 mod naming;
 pub(crate) mod operated;
 pub(crate) mod other_manifests;
-mod prefer;
+pub(crate) mod prefer;
 mod readers;
 pub(crate) mod remote_url;
 mod render;

@@ -104,7 +104,7 @@ pub struct CommitArgs {
     pub repo: PathBuf,
     /// The manifest or overlay that this cluster deploys; saved in .kapr.yaml
     ///
-    /// In this path and those of --values-file and --chart, {name} stands for the name of each release, workload or namespace.
+    /// In this path and those of --values-file and --chart, {name} means the name of each release, workload or namespace.
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
     pub file: Option<PathBuf>,
     /// A Helm values file of the release; may be repeated, in Helm's order

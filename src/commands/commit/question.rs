@@ -23,15 +23,18 @@ pub(super) async fn ask_for_source<'a>(
         return Ok(None);
     }
 
-    let mut list = list(workload, offers, stderr_columns());
+    let mut preface = list(workload, offers, stderr_columns());
     loop {
-        let answer = ask_interruptibly(std::mem::take(&mut list) + "Number, or Enter for none of these: ").await?;
+        let answer = ask_interruptibly(std::mem::take(&mut preface) + "Number, or Enter for none of these: ").await?;
         if answer.is_empty() {
             return Ok(None);
         }
 
         let index = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-        let Some(offer) = index.and_then(|index| offers.get(index)) else { continue };
+        let Some(offer) = index.and_then(|index| offers.get(index)) else {
+            preface = format!("That is not a number from 1 to {}.\n", offers.len());
+            continue;
+        };
         let Some(workload) = &offer.refuted_by else { return Ok(Some(offer)) };
         let doubt = format!("{workload} fits another candidate better. Does this cluster deploy {}?", offer.answer);
         if is_affirmed(&doubt).await? {
@@ -60,6 +63,6 @@ fn list(workload: &WorkloadRef, offers: &[Offer], columns: usize) -> String {
         let _ = writeln!(text, "  {number}) {}", indented(&offer.answer.to_string()));
         let _ = writeln!(text, "{INDENT}{}", indented(&describe(offer)));
     }
-    let _ = writeln!(text, "The answer is saved in {CONFIG_FILE}.");
+    let _ = writeln!(text, "The answer will be committed in {CONFIG_FILE}.");
     text
 }

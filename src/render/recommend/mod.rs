@@ -218,7 +218,7 @@ fn next_steps(view: &RecommendView) -> Vec<Hint> {
         steps.push(hint![
             again.clone().with_flags(" --all-values -o yaml"),
             shell(" | "),
-            Suggestion::kapr("commit").with_flags(" -f - --yes")
+            Suggestion::kapr("commit").with_flags(" -f -")
         ]);
     }
     if changed().any(|workload| !workload.is_synced_from_git) {

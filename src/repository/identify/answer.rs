@@ -38,6 +38,15 @@ impl Answer {
         }
     }
 
+    /// What tells it from the answers for other services.
+    pub(super) fn own_path(&self) -> Option<&String> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Release { chart, values_files } => values_files.last().or(chart.as_ref()),
+            Self::Environment(_) => None,
+        }
+    }
+
     pub(super) fn with_paths(&self, change: impl Fn(&String) -> String) -> Self {
         match self {
             Self::File(path) => Self::File(change(path)),

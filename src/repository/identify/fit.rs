@@ -25,6 +25,7 @@ pub(crate) struct Fit {
     gaps: BTreeSet<String>,
     /// Those that a deploy of the source could not have left, even with flags that add settings.
     contradictions: BTreeSet<String>,
+    pub(super) has_live_amounts: bool,
 }
 
 /// The requests and limits by field. One that is no quantity has no amount.
@@ -46,6 +47,7 @@ impl Fit {
 
         let mut facts = live.mismatch(&source);
         let mut amounts = live.other_amounts(&source);
+        let has_live_amounts = amounts.is_empty();
         let differences = facts.fields().into_iter().chain(&amounts).cloned().chain(live.other_versions(&source));
         let differences = differences.collect();
 
@@ -76,7 +78,8 @@ impl Fit {
         }
 
         let gaps = facts.fields().into_iter().chain(&amounts).cloned().collect();
-        Some(Self { differences, gaps, contradictions: live.contradictions(&source, &facts, amounts) })
+        let contradictions = live.contradictions(&source, &facts, amounts);
+        Some(Self { differences, gaps, contradictions, has_live_amounts })
     }
 
     pub(super) fn is_contradicted(&self) -> bool {

@@ -56,9 +56,13 @@ pub(crate) fn offers(questions: &[&SourceQuestion]) -> Vec<Offer> {
         offers.extend(variants.rev().max_by_key(|offer| offer.covered.len()));
     }
 
-    let expansions = offers.iter().filter(|offer| offer.is_pattern()).flat_map(|offer| &offer.covered);
-    let of_other_services = expansions.map(|(_, expansion)| expansion.clone()).collect::<BTreeSet<_>>();
-    offers.retain(|offer| !of_other_services.contains(&offer.answer));
+    let mut of_other_services = BTreeSet::new();
+    for offer in &offers {
+        let mut paths = offer.covered.iter().filter_map(|(_, expansion)| expansion.own_path());
+        let own = paths.next();
+        of_other_services.extend(paths.filter(|path| Some(*path) != own).cloned());
+    }
+    offers.retain(|offer| offer.answer.own_path().is_none_or(|path| !of_other_services.contains(path)));
     offers.truncate(MAX_OFFERS);
     offers
 }

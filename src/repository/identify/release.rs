@@ -26,6 +26,11 @@ impl<'a> InstalledValues<'a> {
         leaves(self.config).is_empty()
     }
 
+    /// Whether it has values, but only images, replicas and the like.
+    pub(super) fn has_only_versions(&self) -> bool {
+        !self.is_empty() && leaves(self.config).keys().all(|path| is_volatile(path) && !is_resource(path))
+    }
+
     /// Whether `values` and the release agree on everything but volatile fields.
     pub(crate) fn agrees(&self, values: &Value) -> bool {
         let mut facts = leaves(self.config).into_keys().filter(|path| !is_volatile(path));

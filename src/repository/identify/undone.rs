@@ -1,17 +1,18 @@
-//! The source of an undo, which never asks: the candidate whose resources the undone commits have changed.
+//! The source of an undo, which needs no answer: the candidate whose resources the undone commits have changed.
 
 use serde_json::Value;
 
 use super::Sought;
 use super::deployed::{comparable, files_of, rendered_by};
 use super::facts::is_resource;
-use super::unknown::{Candidate, SourceQuestion};
+use super::unknown::{Candidate, Role, SourceQuestion};
 use crate::core::model::resources::{ContainerResources, Setting};
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::json;
+use crate::repository::prefer::prefer;
 
 /// What an edit takes back.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,7 +22,8 @@ pub struct Undone {
     pub(crate) source: Option<Pipeline>,
 }
 
-/// If no commit has brought the values, this is a candidate that needs no edit.
+/// If no commit has brought the values, this is a candidate that needs no edit. `None` if several environments have got
+/// them, and the cluster does not tell those apart.
 pub(crate) fn undone_source(
     sought: Sought<'_>,
     snapshot: Snapshot<'_>,
@@ -37,13 +39,20 @@ pub(crate) fn undone_source(
     let is_deployed = undone.values.settings().any(|setting| has(&subject.live.workload, &setting));
     let possible = question.candidates.iter().filter(|candidate| is_deployed || !candidate.is_refuted);
 
-    let changed = possible.clone().find(|candidate| has_got(subject, snapshot, candidate, &undone.values));
+    let mut changed =
+        possible.clone().filter(|one| has_got(subject, snapshot, one, &undone.values)).collect::<Vec<_>>();
+    prefer(&mut changed, |candidate| !candidate.is_refuted);
+    prefer(&mut changed, |candidate| candidate.role != Role::Base);
+    if let [first, others @ ..] = &changed[..] {
+        return (others.is_empty() && !question.has_better_than(first)).then(|| first.pipeline.clone());
+    }
+
     let is_unchanged = |candidate: &&Candidate| {
         let rendered = rendered_by(subject, snapshot, &candidate.pipeline);
         rendered.is_some_and(|rendered| desired.settings().all(|setting| has(&rendered, &setting)))
     };
     let mut compared = possible.filter(|candidate| candidate.fit.is_some());
-    changed.or_else(|| compared.find(is_unchanged)).map(|candidate| candidate.pipeline.clone())
+    compared.find(is_unchanged).map(|candidate| candidate.pipeline.clone())
 }
 
 fn has(workload: &Value, Setting { slot, amount }: &Setting) -> bool {

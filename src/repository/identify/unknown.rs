@@ -42,7 +42,7 @@ pub(super) enum Role {
     Environment,
     /// Others build on it.
     Base,
-    /// A chart without values files, if the installed values cannot be read. It counts unless it is refuted.
+    /// A chart without values files, if the installed values do not rule that out. It counts unless it is refuted.
     Defaults,
     /// It is offered, but is no reason to ask.
     Spare,
@@ -60,6 +60,11 @@ impl Candidate {
         answer: Option<Answer>,
     ) -> Self {
         Self { fit: Fit::of(subject, snapshot, &pipeline), ..Self::uncompared(pipeline, answer) }
+    }
+
+    /// A values file that only has keys of the release, as that of an unrelated chart may.
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.role == Role::Spare && self.fit.as_ref().is_some_and(|fit| fit.is_contradicted() && !fit.has_live_amounts)
     }
 
     const fn counts(&self) -> bool {
@@ -89,6 +94,20 @@ impl SourceQuestion {
 
     pub(crate) fn has_pipeline_of(&self, other: &Candidate) -> bool {
         self.candidates.iter().any(|own| own.pipeline.label() == other.pipeline.label())
+    }
+
+    /// Whether the cluster refutes a candidate, and another one explains its amounts too.
+    pub(crate) fn has_better_than(&self, candidate: &Candidate) -> bool {
+        let is_better =
+            |other: &Candidate| !other.is_refuted && other.fit.as_ref().is_some_and(|fit| fit.has_live_amounts);
+        candidate.is_refuted && self.candidates.iter().any(is_better)
+    }
+
+    /// The only environment that the cluster does not speak against. That is too little for an edit.
+    pub(crate) fn only_fitting(&self) -> Option<&Pipeline> {
+        let fits = |one: &&Candidate| !one.is_refuted && !one.fit.as_ref().is_some_and(Fit::is_contradicted);
+        let mut fitting = self.candidates.iter().filter(|one| one.role == Role::Environment).filter(fits);
+        fitting.next().filter(|_| fitting.next().is_none()).map(|one| &one.pipeline)
     }
 
     /// The only candidate, unless the cluster contradicts it.

@@ -1,7 +1,7 @@
 //! The values files from which a release without an owner may have been installed.
 //!
 //! Any file that sets an installed key is a candidate, unless it belongs to another chart or release. The chart's defaults
-//! count only for a release without values.
+//! count only for a release without values, or with only those that a pipeline passes with `--set`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -61,6 +61,8 @@ pub(super) fn candidates(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &
     let names = names(subject);
     let named = files.iter().filter(|file| has_name(file, &names[..1])).count();
 
+    let is_untied = installed.is_some_and(|installed| !files.iter().any(|file| is_tied_to(subject, installed, file)));
+
     let mut candidates = Vec::new();
     for (index, file) in files.iter().enumerate() {
         let is_compared = index < named + MAX_COMPARED;
@@ -70,15 +72,16 @@ pub(super) fn candidates(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &
             installed.into_iter().for_each(|installed| add_further_layers(installed, &files, &mut helm.files));
         }
 
-        let role = match installed {
-            Some(installed) if files.len() == 1 && !is_tied_to(subject, installed, file) => Role::Spare,
-            _ if files.len() > 1 && is_common(file, &files) => Role::Base,
+        let role = match &files[..] {
+            _ if is_untied => Role::Spare,
+            [_, _, ..] if is_common(file, &files) => Role::Base,
             _ => Role::Environment,
         };
         candidates.push(candidate(subject, snapshot, helm, role, is_compared));
     }
 
     let role_of_defaults = match installed {
+        Some(installed) if installed.has_only_versions() && !files.is_empty() => Role::Defaults,
         Some(installed) if !installed.is_empty() => Role::Spare,
         None if !files.is_empty() => Role::Defaults,
         Some(_) | None => Role::Environment,
@@ -187,12 +190,15 @@ fn add_further_layers(installed: InstalledValues<'_>, files: &[&str], layers: &m
 
     for file in files.iter().take(MAX_COMPARED) {
         let values = installed.values_of(file);
-        let lacks_own_key = own.iter().any(|path| json::get(&values, path).is_null());
+        let needs_last = own.iter().any(|path| {
+            let [given, wanted] = [&values, installed.config].map(|values| json::get(values, path));
+            given.is_null() || given != wanted && json::get(&last, path) == wanted
+        });
         let merged = installed.merged(layers);
         let mut missing = installed.differing_paths(&merged);
         missing.retain(|path| json::get(&merged, path).is_null());
 
-        if lacks_own_key && installed.is_supplier(&values, &missing) {
+        if needs_last && installed.is_supplier(&values, &missing) {
             layers.insert(layers.len() - 1, (*file).to_owned());
         }
     }

@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::history::{AFTER, BEFORE, DEPLOYED_AT, LONG_BEFORE, commit, git, publish, shallow};
 use super::*;
 use crate::core::model::resources::ResourceKey;
+use crate::repository::identify::unknown::Candidate;
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const VALUES: &str = "site: www\nresources:\n  requests:\n    cpu: 100m\n";
@@ -182,4 +183,27 @@ fn a_base_is_a_candidate(#[case] files: &[(&str, &str)], #[case] deployed: &str,
     let mut tree = WorkTree::new(&BASE).with(files);
     tree.live.workload = tree.render(&format!("kubectl kustomize {deployed}")).remove(0);
     assert_eq!(outcome(&tree), want);
+}
+
+#[test]
+fn a_release_with_only_a_tag_may_have_no_values_file() {
+    let chart = "apiVersion: v2\nname: web\nversion: 1.0.0\n";
+    let files =
+        [("web/Chart.yaml", chart), ("web/values.yaml", "{}"), ("web/values-staging.yaml", "image: {tag: new}")];
+    let mut tree = release(&files);
+    tree.live.release.as_mut().unwrap()["config"] = json!({"image": {"tag": "v1"}});
+
+    assert!(matches!(tree.identify(), Err(PlacementError::UnknownSource(_))));
+}
+
+#[rstest]
+#[case::nothing_in_common("shop", "900m", true)]
+#[case::the_same_amounts("shop", "100m", false)]
+#[case::the_same_setting("www", "900m", false)]
+fn a_file_that_only_has_the_keys_of_a_release_is_foreign(#[case] site: &str, #[case] cpu: &str, #[case] want: bool) {
+    let values = VALUES.replace("www", site).replace("100m", cpu);
+    let tree = release(&[("env/prod.yaml", &values), ("env/staging.yaml", &values)]);
+
+    let Err(PlacementError::UnknownSource(question)) = tree.identify() else { panic!("it does not ask") };
+    assert_eq!(question.candidates.iter().map(Candidate::is_foreign).collect::<Vec<_>>(), [want; 2]);
 }

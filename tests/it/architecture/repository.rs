@@ -32,17 +32,12 @@ fn an_edit_receives_its_source_and_its_readers() {
 }
 
 #[test]
-fn only_the_identification_of_a_source_uses_its_guesses() {
+fn each_doubt_about_a_source_has_a_variant() {
     let untyped_doubt = Regex::new(r"(doubt\w*(\(.*\))?|pub unverified)(:| ->) Option<String>").unwrap();
 
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| matches!(source.layer(), Some("repository" | "workflows"))) {
-        let may_guess = source.path.starts_with("src/repository/identify");
-
         for (number, line) in source.code() {
-            if line.contains("pub(crate) mod guess") || !may_guess && line.contains("identify::guess") {
-                violations.push(source.violation(number, "only `repository::identify` may use the guesses"));
-            }
             if untyped_doubt.is_match(line) {
                 violations.push(source.violation(number, "add a variant to `Doubt`"));
             }

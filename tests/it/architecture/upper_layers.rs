@@ -23,6 +23,7 @@ const WORKFLOWS: &[&str] = &[
     "live_source",
     "operated",
     "proposal",
+    "source_answers",
     "planner",
     "pipeline",
     "contexts",

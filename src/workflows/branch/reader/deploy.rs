@@ -36,7 +36,15 @@ impl BranchReader {
             Err(error) => return Ok(Err(error)),
         };
 
-        Ok(match self.render_merge(&query).await? {
+        // This only ever stops a deploy, so a candidate that is merely likely is better than none.
+        let mut merged = self.render_merge(&query).await?;
+        if let Err(PlacementError::UnknownSource(question)) = &merged
+            && let Some(candidate) = question.only_fitting()
+        {
+            merged = self.render_merge(&Arc::new(query.assuming(candidate.clone()))).await?;
+        }
+
+        Ok(match merged {
             Ok(merged) => Ok(Some(MergedManifest {
                 has_live_fields: merged.has_other_fields_of(&query.live.workload),
                 files: self.shared(&self.footprint(&self.head, &query).await?.files),
@@ -100,7 +108,8 @@ impl BranchReader {
     }
 
     async fn render_merge(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Rendition, PlacementError>> {
-        let at_head = self.render(&self.head, query, None).await?;
+        let query = &mut query.clone();
+        let at_head = Box::pin(self.identify_at(&self.head, query)).await?;
         let Some(deployed) = self.deployed(query).await?.ok().filter(|deployed| deployed.has_advanced()) else {
             return Ok(at_head);
         };

@@ -125,10 +125,13 @@ impl BranchReader {
         let mut current = self.identify_at(now, &mut query).await?;
         if let Err(PlacementError::UnknownSource(question)) = &current {
             let range = Range { before: &range.before, after: &range.after, changed };
-            let Some(assuming) = Box::pin(self.undone_candidate(&query, question, range)).await? else {
+            let Some(undone) = Box::pin(self.undone_candidate(&query, question, range)).await? else {
                 return Ok(Ok(None));
             };
-            query = assuming;
+            if !undone.has_certain_files {
+                return Ok(Err(PlacementError::UnknownSource(question.clone())));
+            }
+            query = undone.query;
             footprint = self.footprint(range.after, &query).await?;
             current = self.render(now, &query, None).await?;
         }

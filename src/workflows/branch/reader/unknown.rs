@@ -1,6 +1,7 @@
 //! A workload whose source is not known. That matters only if a branch changes resources in one of its candidates.
 //!
-//! An undo needs no answer even then: its source is the candidate that it changes.
+//! An undo needs no answer even then: its source is the candidate that it changes. Only if that leaves a choice between
+//! different values does it need one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use crate::error::CommandResult;
 use crate::repository::SourceQuestion;
 use crate::repository::committed::{Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
+use crate::repository::prefer::prefer;
 use crate::workflows::branch::deployed::{Deployed, Problem};
 use crate::workflows::live_source::add_amounts_of_runs;
 use crate::workflows::source_answers::AnswerCommands;
@@ -25,12 +27,22 @@ pub(super) struct Range<'a> {
 }
 
 /// How a range has changed the resources of a candidate.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+struct Change {
     /// The live template has the changed amounts from before it or after it.
-    OfLiveAmounts,
-    /// It has others, or a commit cannot be rendered.
-    Other,
+    is_of_live_amounts: bool,
+    /// The resources after it. `None` if a commit cannot be rendered.
+    values: Option<ContainerResources>,
+    /// The changed files that the candidate reads.
+    files: Vec<String>,
+}
+
+/// The likeliest of the candidates that an undo changes.
+pub(super) struct UndoneCandidate {
+    pub query: Arc<SourceQuery>,
+    /// Any other that may be the source gets the same values.
+    pub has_certain_values: bool,
+    /// It gets them from the same files too.
+    pub has_certain_files: bool,
 }
 
 impl BranchReader {
@@ -68,15 +80,19 @@ impl BranchReader {
 
         let branch = Range { before: &deployed.base, after: &self.head, changed: &deployed.changed };
         if is_undo || self.is_undoing {
-            let undone = self.undone_candidate(query, &all, branch).await?;
-            return Ok(undone.ok_or_else(|| Reading::Untouched(deployed.clone())));
+            return Ok(match self.undone_candidate(query, &all, branch).await? {
+                // A take-out gives no pod new values.
+                Some(undone) if undone.has_certain_values || self.is_undoing => Ok(undone.query),
+                Some(_) => Err(Reading::Unreadable(self.asking(question))),
+                None => Err(Reading::Untouched(deployed.clone())),
+            });
         }
 
         let tip = &deployed.branch.commit;
         let merge =
             deployed.merge.as_ref().map(|merge| Range { before: tip, after: &merge.tree, changed: &merge.changed });
         for range in [branch].into_iter().chain(merge) {
-            for candidate in &all.candidates {
+            for candidate in all.candidates.iter().filter(|candidate| !candidate.is_foreign()) {
                 let query = Arc::new(query.assuming(candidate.pipeline.clone()));
                 if self.change_of(&query, range, !deployed.submodules.is_empty()).await?.is_some() {
                     return Ok(Err(Reading::Unreadable(self.asking(question))));
@@ -97,17 +113,22 @@ impl BranchReader {
         query: &SourceQuery,
         question: &SourceQuestion,
         range: Range<'_>,
-    ) -> CommandResult<Option<Arc<SourceQuery>>> {
-        let mut possible = None;
+    ) -> CommandResult<Option<UndoneCandidate>> {
+        let mut changed = Vec::new();
         for candidate in &question.candidates {
             let query = Arc::new(query.assuming(candidate.pipeline.clone()));
-            match self.change_of(&query, range, false).await? {
-                Some(Change::OfLiveAmounts) => return Ok(Some(query)),
-                Some(Change::Other) if !candidate.is_refuted => possible = possible.or(Some(query)),
-                Some(Change::Other) | None => {}
-            }
+            let change = self.change_of(&query, range, false).await?;
+            let change = change.filter(|change| change.is_of_live_amounts || !candidate.is_refuted);
+            changed.extend(change.map(|change| (candidate, change, query)));
         }
-        Ok(possible)
+        prefer(&mut changed, |(_, change, _)| change.is_of_live_amounts);
+        prefer(&mut changed, |(candidate, ..)| !candidate.is_refuted);
+
+        let Some(((candidate, own, query), others)) = changed.split_first() else { return Ok(None) };
+        let has_certain_values =
+            !question.has_better_than(candidate) && others.iter().all(|(_, other, _)| other.values == own.values);
+        let has_certain_files = has_certain_values && others.iter().all(|(_, other, _)| other.files == own.files);
+        Ok(Some(UndoneCandidate { query: query.clone(), has_certain_values, has_certain_files }))
     }
 
     /// The changed files do not include those of a submodule.
@@ -122,6 +143,7 @@ impl BranchReader {
             return Ok(None);
         }
 
+        let files = range.changed.iter().filter(|file| footprint.files.contains(*file)).cloned().collect();
         let before = self.render(range.before, query, None).await?;
         let after = self.render(range.after, query, before.as_ref().ok()).await?;
         let live = query.live_values();
@@ -133,7 +155,7 @@ impl BranchReader {
         let Some((old, new)) = values(&before).zip(values(&after)) else {
             let may_change =
                 !self.git.changed_resource_files(range.before, range.after).await?.is_disjoint(&footprint.files);
-            return Ok(may_change.then_some(Change::Other));
+            return Ok(may_change.then_some(Change { is_of_live_amounts: false, values: None, files }));
         };
 
         let changes_pod =
@@ -142,7 +164,7 @@ impl BranchReader {
         let slots = changed.map(|setting| setting.slot).collect::<Vec<_>>();
         let is_live = |values: &ContainerResources| slots.iter().all(|slot| values.amount(slot) == live.amount(slot));
 
-        let change = if is_live(&old) || is_live(&new) { Change::OfLiveAmounts } else { Change::Other };
-        Ok((changes_pod || !slots.is_empty()).then_some(change))
+        let is_of_live_amounts = is_live(&old) || is_live(&new);
+        Ok((changes_pod || !slots.is_empty()).then_some(Change { is_of_live_amounts, values: Some(new), files }))
     }
 }

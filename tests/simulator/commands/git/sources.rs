@@ -99,7 +99,7 @@ async fn a_contradicted_flag_needs_force_and_a_dry_run_saves_nothing() {
     assert_eq!(commits(&shop), 1);
 
     shop.kapr(&format!("{PROPOSE} --file prod --force")).await.succeeds();
-    shop.recommend(&["web requests.cpu=40m"]);
+    shop.recommend(&["web requests.cpu=40m", "api requests.cpu=50m"]);
     shop.kapr(&format!("{PROPOSE} --file prod")).await.succeeds();
     assert_eq!(changed_files(&shop), ".kapr.yaml prod/api.yaml prod/web.yaml");
 }
@@ -163,4 +163,68 @@ async fn a_take_out_never_asks() {
 
     shop.kapr("commit -n shop --from git --drop-blocked --yes").await.succeeds();
     assert_eq!(changed_files(&shop), "solo.yaml");
+}
+
+/// Development and production have these levels and requests, first in one commit and then in another. The cluster runs
+/// production's second, and a new branch is checked out.
+async fn after_two_commits(dev: [&str; 3], prod: [&str; 3]) -> Shop {
+    let at = |environment: [&str; 3], step: usize| manifest("web", environment[0]).replace("100m", environment[step]);
+    let world = World::new().repository().file("dev/web.yaml", &at(dev, 1)).file("prod/web.yaml", &at(prod, 1));
+    let shop = world.start().await;
+    shop.edit("dev/web.yaml", dev[1], dev[2]);
+    shop.edit("prod/web.yaml", prod[1], prod[2]);
+    shop.push_all();
+
+    shop.sandbox.apply_yaml(&at(prod, 2)).await.unwrap();
+    shop.settle().await;
+    shop.git("switch --create undo");
+    shop
+}
+
+#[rstest]
+#[case::alike_with_other_values(["info", "150m", "100m"], ["info", "50m", "100m"], 7, "100m")]
+#[case::alike_with_the_same_values(["info", "150m", "100m"], ["info", "150m", "100m"], 0, "150m")]
+#[case::told_apart_by_a_setting(["debug", "50m", "100m"], ["info", "150m", "100m"], 0, "150m")]
+#[case::only_the_other_environment(["debug", "50m", "100m"], ["info", "100m", "100m"], 7, "100m")]
+#[tokio::test(start_paused = true)]
+async fn an_undo_gives_no_pod_the_values_of_another_environment(
+    #[case] dev: [&str; 3],
+    #[case] prod: [&str; 3],
+    #[case] exit_code: u8,
+    #[case] want: &str,
+) {
+    let shop = after_two_commits(dev, prod).await;
+    shop.git("revert --no-edit HEAD");
+    shop.git("push --set-upstream origin HEAD");
+
+    roll_out_branch(&shop, "").await.exits_with(exit_code);
+    shop.assert_all_at("web", &format!("requests.cpu={want}"));
+}
+
+#[rstest]
+#[case::alike("info", 7, "")]
+#[case::told_apart_by_a_setting("debug", 0, "prod/web.yaml")]
+#[tokio::test(start_paused = true)]
+async fn a_revert_edits_no_other_environment(#[case] level: &str, #[case] exit_code: u8, #[case] want: &str) {
+    let shop = after_two_commits([level, "150m", "100m"], ["info", "150m", "100m"]).await;
+    shop.kapr("commit -n shop --revert HEAD --yes").await.exits_with(exit_code);
+    assert_eq!(changed_files(&shop), want);
+}
+
+#[rstest]
+#[case::alike("info", 7, "")]
+#[case::told_apart_by_a_setting("debug", 0, "prod/web.yaml")]
+#[tokio::test(start_paused = true)]
+async fn the_undo_of_a_run_edits_no_other_environment(#[case] level: &str, #[case] exit_code: u8, #[case] want: &str) {
+    let shop = after_two_commits([level, "100m", "50m"], ["info", "100m", "100m"]).await;
+    roll_out(&shop, "requests.cpu=50m").await;
+    shop.git("switch main");
+    shop.edit("prod/web.yaml", "cpu: 100m", "cpu: 50m");
+    shop.push_all();
+    shop.sandbox.apply_yaml(&manifest("web", "info").replace("100m", "50m")).await.unwrap();
+    shop.settle().await;
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+    shop.kapr("commit deployment/web --yes").await.exits_with(exit_code);
+    assert_eq!(changed_files(&shop), want);
 }
