@@ -110,6 +110,14 @@ impl SourceQuestion {
         fitting.next().filter(|_| fitting.next().is_none()).map(|one| &one.pipeline)
     }
 
+    /// Like [`Self::only_fitting`], but a hotfix may contradict a lone candidate.
+    pub(crate) fn likeliest(&self) -> Option<&Pipeline> {
+        match &self.candidates[..] {
+            [only] if only.role == Role::Environment => Some(&only.pipeline),
+            _ => self.only_fitting(),
+        }
+    }
+
     /// The only candidate, unless the cluster contradicts it.
     pub(super) fn into_only(self) -> Result<Pipeline, PlacementError> {
         match self.candidates.iter().filter(|candidate| candidate.counts()).collect::<Vec<_>>()[..] {

@@ -69,7 +69,9 @@ pub(super) fn candidates(subject: Subject<'_>, snapshot: Snapshot<'_>, naming: &
         let mut helm = helm_build(subject, file);
         if is_compared {
             helm.files.splice(..0, common_files(subject, snapshot, file));
-            installed.into_iter().for_each(|installed| add_further_layers(installed, &files, &mut helm.files));
+        }
+        if let Some(installed) = installed.filter(|_| is_compared) {
+            add_further_layers(installed, &files, &mut helm.files);
         }
 
         let role = match &files[..] {

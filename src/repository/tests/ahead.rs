@@ -162,7 +162,10 @@ fn an_edit_that_reaches_a_neighbor_does_not_hide_one_without_an_effect(#[case] m
 /// the files that the branch writes for one name.
 fn to_take_out(rejected: &str, change: fn(&str) -> Vec<(String, String)>) -> WorkTree {
     let listed = NAMES.map(|name| format!("- {name}.yaml\n")).concat();
-    let mut tree = WorkTree::new(&[("base/kustomization.yaml", &format!("resources:\n{listed}"))]);
+    let mut tree = WorkTree::new(&[
+        ("base/kustomization.yaml", &format!("resources:\n{listed}")),
+        (CONFIG_FILE, "overlays: [{namespace: shop, path: prod}]\n"),
+    ]);
     let mut base_files = Edits::from([("prod/kustomization.yaml".to_owned(), PROD.to_owned())]);
     base_files.extend(NAMES.map(|name| (format!("base/{name}.yaml"), only_app(name))));
 

@@ -62,7 +62,7 @@ impl BranchReader {
         if live.amounts_of_runs.is_empty() { Ok(rendition) } else { self.render(commit, query, None).await }
     }
 
-    /// The query for the candidate that an undo changes, or else the workload's reading.
+    /// The query for the candidate that an undo changes or that a deploy is checked with, or else the workload's reading.
     pub(super) async fn resolve(
         &self,
         query: &Arc<SourceQuery>,
@@ -97,6 +97,14 @@ impl BranchReader {
                 if self.change_of(&query, range, !deployed.submodules.is_empty()).await?.is_some() {
                     return Ok(Err(Reading::Unreadable(self.asking(question))));
                 }
+            }
+        }
+
+        // No resources change, but a deploy of another field may still take a hotfix away.
+        if let Some(candidate) = question.likeliest() {
+            let query = Arc::new(query.assuming(candidate.clone()));
+            if !self.footprint(&self.head, &query).await?.files.is_disjoint(&deployed.changed) {
+                return Ok(Ok(query));
             }
         }
         Ok(Err(Reading::Untouched(deployed.clone())))
