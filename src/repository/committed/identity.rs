@@ -19,6 +19,7 @@ impl CommitFiles {
 
         match self.identify(query) {
             Ok(source) => !names_namespace(&source),
+            Err(PlacementError::UnknownSource(question)) => !question.names_namespace(),
             Err(error) => !matches!(error, PlacementError::Absent { .. } | PlacementError::NotRead { .. }),
         }
     }

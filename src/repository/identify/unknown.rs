@@ -118,6 +118,11 @@ impl SourceQuestion {
         }
     }
 
+    /// Whether a candidate sets the workload's namespace itself.
+    pub(crate) fn names_namespace(&self) -> bool {
+        self.candidates.iter().any(|candidate| candidate.names_namespace)
+    }
+
     /// The only candidate, unless the cluster contradicts it.
     pub(super) fn into_only(self) -> Result<Pipeline, PlacementError> {
         match self.candidates.iter().filter(|candidate| candidate.counts()).collect::<Vec<_>>()[..] {
