@@ -32,7 +32,7 @@ pub(crate) struct PendingChange<'a> {
 
 /// What an undo has done with changes that were not kapr's.
 #[derive(Default)]
-pub(crate) struct Undone {
+pub(crate) struct ForeignChanges {
     /// Each edited file that someone else has changed since, with the copy of that content. Without a copy, the file is
     /// not restored.
     pub copies: Vec<(String, Option<PathBuf>)>,
@@ -226,15 +226,15 @@ impl PendingChange<'_> {
     /// whatever kapr has not written is saved first.
     ///
     /// Failures are ignored, so that the cause of the undo is the error that is reported.
-    pub(crate) async fn undo(self) -> Undone {
+    pub(crate) async fn undo(self) -> ForeignChanges {
         if let Some(commit) = &self.commit {
             let committed = self.committed_files().await.unwrap_or_default();
             let _ = self.git.query("update-ref", &["HEAD", &self.parent, commit]).await;
             let _ = self.reset_index(&committed).await;
         }
-        let undone = Undone { copies: self.restore_written().await, patch: self.restore_others().await };
+        let foreign = ForeignChanges { copies: self.restore_written().await, patch: self.restore_others().await };
         self.finish().await;
-        undone
+        foreign
     }
 
     /// Returns the path of the patch that has their changes.
@@ -250,7 +250,7 @@ impl PendingChange<'_> {
         Some(path)
     }
 
-    /// Returns [`Undone::copies`].
+    /// Returns [`ForeignChanges::copies`].
     async fn restore_written(&self) -> Vec<(String, Option<PathBuf>)> {
         let options = ["--cached", "--force", "--quiet", "--ignore-unmatch"];
         let _ = self.git.run_on("rm", &options, &self.new_files()).await;

@@ -68,7 +68,7 @@ pub use self::edit::take_out::TakeOut;
 use self::error::{PlacementError, Sharer};
 use self::files::{Edits, Files, Snapshot};
 pub(crate) use self::identify::answer::{Answer, NAME};
-pub(crate) use self::identify::offers::{Offer, offers};
+pub(crate) use self::identify::offers::{Offer, offers, take_asked};
 pub use self::identify::question::Question;
 pub use self::identify::undone::Undone;
 use self::identify::undone::undone_source;

@@ -6,7 +6,7 @@ use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::render::term::text::{plural, shell_quote};
 use crate::repository::git::Git;
-use crate::repository::{Answer, Offer, SourceQuestion, offers};
+use crate::repository::{Answer, Offer, SourceQuestion, offers, take_asked};
 
 /// The most questions whose answers are printed.
 const MAX_QUESTIONS: usize = 3;
@@ -33,12 +33,9 @@ impl AnswerCommands {
         let mut open = questions.to_vec();
         let mut hints = Vec::new();
         for _ in 0..MAX_QUESTIONS {
-            let Some(&first) = open.first() else { break };
             let offers = offers(&open);
             hints.extend(offers.iter().map(|offer| self.hint(offer)));
-
-            let is_asked = |one: &SourceQuestion| offers.first().is_some_and(|best| best.covers(&one.workload));
-            open.retain(|one| one.workload != first.workload && !is_asked(one));
+            take_asked(&mut open, offers.first());
         }
 
         if !open.is_empty() {

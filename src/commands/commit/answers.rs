@@ -6,19 +6,18 @@ use super::CommitArgs;
 use super::edits::reject_dirty;
 use super::output::Refused;
 use super::question::{ask_for_source, ask_to_replace};
-use super::selection::workload_label;
+use super::skipped::warn_skipped;
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
 use crate::cli::ui::confirm::can_prompt;
 use crate::cli::ui::streams::{note, warn};
 use crate::core::base::name_list::name_list;
-use crate::core::model::suggestion::hint;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::config::RepositoryConfig;
 use crate::repository::error::PlacementError;
 use crate::repository::git::Git;
-use crate::repository::{CONFIG_FILE, Judgement, Placement, SourceQuestion, Verdict, offers};
+use crate::repository::{CONFIG_FILE, Judgement, Placement, SourceQuestion, Verdict, offers, take_asked};
 use crate::workflows::planner::Planner;
 use crate::workflows::validated_values::WorkloadState;
 
@@ -126,9 +125,12 @@ impl Answers<'_> {
 
     /// With `-A`, a manifest without a namespace may match the namesake of another team or environment.
     fn declarable<'j>(&self, judged: &'j BTreeMap<WorkloadRef, Judgement>) -> Vec<&'j WorkloadRef> {
-        let has_namesake = |one: &WorkloadRef| {
-            judged.keys().any(|other| other != one && other.kind == one.kind && other.name == one.name)
-        };
+        let mut counts = BTreeMap::<_, usize>::new();
+        for workload in judged.keys() {
+            *counts.entry((workload.kind, &workload.name)).or_default() += 1;
+        }
+
+        let has_namesake = |one: &WorkloadRef| counts[&(one.kind, &one.name)] > 1;
         let is_named = !self.args.selection.workload.is_empty();
         let certain =
             judged.iter().filter(|(workload, one)| is_named || !one.is_matched_by_name || !has_namesake(workload));
@@ -143,11 +145,7 @@ impl Answers<'_> {
         while let Some(&first) = open.first() {
             let offers = offers(&open);
             let chosen = ask_for_source(&first.workload, &offers).await?;
-            let is_asked = |one: &SourceQuestion| {
-                one.workload == first.workload
-                    || chosen.or(offers.first()).is_some_and(|offer| offer.covers(&one.workload))
-            };
-            let workloads = open.extract_if(.., |one| is_asked(one)).map(|one| &one.workload).collect::<Vec<_>>();
+            let workloads = take_asked(&mut open, chosen.or(offers.first()));
 
             if let Some(offer) = chosen {
                 config = self
@@ -185,9 +183,7 @@ impl Answers<'_> {
 fn skip_refuted(session: &Session, refuted: BTreeMap<WorkloadRef, PlacementError>) -> Vec<Refused> {
     let errors = refuted.into_iter().map(|(workload, error)| (workload, CommandError::from(error))).collect::<Vec<_>>();
     if let Some((_, first)) = errors.first() {
-        let names = name_list(errors.iter().map(|(workload, _)| workload_label(workload)), MAX_NAMES);
-        let verb = if errors.len() == 1 { "is" } else { "are" };
-        warn(&[hint![format!("{names} {verb} skipped: "), first.message()]]);
+        warn_skipped(&errors.iter().map(|(workload, _)| workload).collect::<Vec<_>>(), first);
         first.hints.iter().cloned().for_each(|hint| session.suggest(hint));
     }
     errors.iter().map(|(workload, error)| Refused::new(workload, error)).collect()

@@ -190,7 +190,6 @@ impl<'a> Planning<'a> {
         let is_proposed = proposed.is_some_and(|proposed| proposed.of(&present.reference).is_some());
 
         let choice = Box::pin(choose(chooser, present, proposed)).await;
-        let is_unknown = matches!(&choice, Ok(Choice::Refused(_, refusal)) if matches!(refusal.error, PlacementError::UnknownSource(_)));
         if matches!(choice, Ok(Choice::Placed(_)))
             && let Some(no_edit) = Box::pin(self.leave_out_namesake(&present.reference)).await?
         {
@@ -218,7 +217,8 @@ impl<'a> Planning<'a> {
                 let is_lasting = is_proposed
                     && refusal.error.is_lasting()
                     && (refusal.advice.setup.is_none() || refusal.error.container_without_key().is_some());
-                let cause = Cause::of(&refusal).filter(|_| item.owner.is_none() || is_unknown);
+                let is_shared = |cause: &Cause| item.owner.is_none() || matches!(cause, Cause::UnknownSource(_));
+                let cause = Cause::of(&refusal).filter(is_shared);
                 let error = Box::pin(refusal::explain(chooser, *refusal, &item)).await?;
                 if is_absent && !self.is_named() && !takes_out && !is_proposed {
                     NoEdit::Absent { error, owner: item.owner }

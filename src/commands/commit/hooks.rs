@@ -9,7 +9,7 @@ use crate::render::term::text::sanitize;
 use crate::repository::Placement;
 use crate::repository::files::Edits;
 use crate::repository::git_aside::SetAside;
-use crate::repository::git_change::{PendingChange, Undone};
+use crate::repository::git_change::{ForeignChanges, PendingChange};
 
 const MESSAGE_HINT: &str = "if a hook has rejected the message, see --subject-prefix and --signoff";
 
@@ -38,7 +38,7 @@ impl Chooser<'_> {
         let mut aside = SetAside::default();
         let result = self.commit_through_hooks(item, &mut change, &mut aside).await;
         for (file, copy) in change.put_back(aside) {
-            warn(&[format!("{file} was changed during the commit, and that content is saved in {}", copy.display())]);
+            warn(&[saved_copy(&file, &copy)]);
         }
 
         let error = match result {
@@ -49,11 +49,9 @@ impl Chooser<'_> {
             Err(error) => error,
         };
 
-        let Undone { copies, patch } = change.undo().await;
+        let ForeignChanges { copies, patch } = change.undo().await;
         let of_copies = copies.into_iter().map(|(file, copy)| match copy {
-            Some(copy) => {
-                format!("{file} was changed during the commit, and that content is saved in {}", copy.display())
-            }
+            Some(copy) => saved_copy(&file, &copy),
             None => format!("{file} was changed during the commit, so it still has that change and kapr's edit"),
         });
         let of_patch =
@@ -134,4 +132,8 @@ impl Chooser<'_> {
 fn changed_by_hook(item: PlannedCommit<'_>, actual: &Edits) -> String {
     let changed = actual.iter().filter(|(file, text)| item.placement.files.get(*file) != Some(text));
     changed.map(|(file, _)| file.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn saved_copy(file: &str, copy: &std::path::Path) -> String {
+    format!("{file} was changed during the commit, and that content is saved in {}", copy.display())
 }

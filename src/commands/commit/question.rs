@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::selection::workload_label;
 use crate::cli::ui::confirm::ask_interruptibly;
-use crate::cli::ui::streams::stderr_columns;
+use crate::cli::ui::streams::{note, stderr_columns};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::CommandResult;
 use crate::render::term::text::{sanitize, wrap_hanging};
@@ -27,6 +27,7 @@ pub(super) async fn ask_for_source<'a>(
     loop {
         let answer = ask_interruptibly(std::mem::take(&mut preface) + "Number, or Enter for none of these: ").await?;
         if answer.is_empty() {
+            note("to name another source, pass --file, --values-file or --environment");
             return Ok(None);
         }
 

@@ -75,9 +75,7 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
         }
 
         let error = &group[0].error;
-        let names = name_list(workloads.iter().copied().map(workload_label), MAX_NAMES);
-        let verb = if workloads.len() == 1 { "is skipped" } else { "are skipped for the same cause" };
-        warn(&[hint![format!("{names} {verb}: "), error.message()]]);
+        warn_skipped(&workloads, error);
         if let Some(Cause::NoPlace(setup)) = &group[0].cause {
             chooser.session.suggest(setup.clone().into());
         } else if let Some(hint) = error.hints.first() {
@@ -93,9 +91,7 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
 fn report_unknown(chooser: &Chooser<'_>, unknown: Vec<Skipped<'_>>) -> Vec<Refused> {
     let questions = unknown.iter().filter_map(Skipped::question).collect::<Vec<_>>();
     let Some(first) = unknown.first() else { return Vec::new() };
-    let names = name_list(unknown.iter().map(|one| workload_label(one.workload)), MAX_NAMES);
-    let verb = if unknown.len() == 1 { "is" } else { "are" };
-    warn(&[hint![format!("{names} {verb} skipped: "), first.error.message()]]);
+    warn_skipped(&unknown.iter().map(|one| one.workload).collect::<Vec<_>>(), &first.error);
 
     let commands = chooser.answer_commands();
     let mut refused = Vec::new();
@@ -111,6 +107,12 @@ fn report_unknown(chooser: &Chooser<'_>, unknown: Vec<Skipped<'_>>) -> Vec<Refus
         refused.push(Refused::new(workload, &error));
     }
     refused
+}
+
+pub(super) fn warn_skipped(workloads: &[&WorkloadRef], error: &CommandError) {
+    let names = name_list(workloads.iter().copied().map(workload_label), MAX_NAMES);
+    let verb = if workloads.len() == 1 { "is skipped" } else { "are skipped for the same cause" };
+    warn(&[hint![format!("{names} {verb}: "), error.message()]]);
 }
 
 fn by_cause(all: Vec<Skipped<'_>>) -> Vec<Vec<Skipped<'_>>> {

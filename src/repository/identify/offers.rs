@@ -67,6 +67,13 @@ pub(crate) fn offers(questions: &[&SourceQuestion]) -> Vec<Offer> {
     offers
 }
 
+/// Takes out the first of the questions, and those that an answer to it covers.
+pub(crate) fn take_asked<'a>(open: &mut Vec<&'a SourceQuestion>, answer: Option<&Offer>) -> Vec<&'a WorkloadRef> {
+    let first = open.first().map(|question| question.workload.clone());
+    let is_asked = |one: &WorkloadRef| first.as_ref() == Some(one) || answer.is_some_and(|offer| offer.covers(one));
+    open.extract_if(.., |question| is_asked(&question.workload)).map(|question| &question.workload).collect()
+}
+
 /// The answer itself, the directory of a plain manifest, and a pattern for each name.
 fn variants(literal: &Answer, names: &[String]) -> Vec<Answer> {
     let mut variants = vec![literal.clone()];

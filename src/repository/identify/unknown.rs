@@ -103,19 +103,15 @@ impl SourceQuestion {
         candidate.is_refuted && self.candidates.iter().any(is_better)
     }
 
-    /// The only environment that the cluster does not speak against. That is too little for an edit.
-    pub(crate) fn only_fitting(&self) -> Option<&Pipeline> {
-        let fits = |one: &&Candidate| !one.is_refuted && !one.fit.as_ref().is_some_and(Fit::is_contradicted);
-        let mut fitting = self.candidates.iter().filter(|one| one.role == Role::Environment).filter(fits);
-        fitting.next().filter(|_| fitting.next().is_none()).map(|one| &one.pipeline)
-    }
-
-    /// Like [`Self::only_fitting`], but a hotfix may contradict a lone candidate.
+    /// The only environment, which a hotfix may contradict, or else the only one that the cluster does not speak against.
+    /// That is too little for an edit.
     pub(crate) fn likeliest(&self) -> Option<&Pipeline> {
-        match &self.candidates[..] {
-            [only] if only.role == Role::Environment => Some(&only.pipeline),
-            _ => self.only_fitting(),
-        }
+        let is_alone = self.candidates.len() == 1;
+        let fits = |one: &&Candidate| !one.is_refuted && !one.fit.as_ref().is_some_and(Fit::is_contradicted);
+
+        let environments = self.candidates.iter().filter(|one| one.role == Role::Environment);
+        let mut likely = environments.filter(|one| is_alone || fits(one));
+        likely.next().filter(|_| likely.next().is_none()).map(|one| &one.pipeline)
     }
 
     /// Whether a candidate sets the workload's namespace itself.

@@ -110,7 +110,7 @@ impl Comparison<'_> {
         self.compare_parameter_files(&lineage, &mut changes);
         if lineage.pipelines.is_empty() {
             changes.unreadable =
-                changes.unreadable.or_else(|| self.doubt_about_guess().as_ref().map(ToString::to_string));
+                changes.unreadable.or_else(|| self.doubt_about_only_candidate().as_ref().map(ToString::to_string));
         }
         changes
     }

@@ -31,20 +31,12 @@ impl BranchReader {
         &self,
         workload: &WorkloadRef,
     ) -> CommandResult<Result<Option<MergedManifest>, PlacementError>> {
-        let query = match self.query(workload).await? {
+        let query = match self.deploy_query(workload).await? {
             Ok(query) => query,
             Err(error) => return Ok(Err(error)),
         };
 
-        // This only ever stops a deploy, so a candidate that is merely likely is better than none.
-        let mut merged = self.render_merge(&query).await?;
-        if let Err(PlacementError::UnknownSource(question)) = &merged
-            && let Some(candidate) = question.only_fitting()
-        {
-            merged = self.render_merge(&Arc::new(query.assuming(candidate.clone()))).await?;
-        }
-
-        Ok(match merged {
+        Ok(match self.render_merge(&query).await? {
             Ok(merged) => Ok(Some(MergedManifest {
                 has_live_fields: merged.has_other_fields_of(&query.live.workload),
                 files: self.shared(&self.footprint(&self.head, &query).await?.files),
@@ -59,6 +51,7 @@ impl BranchReader {
     pub(crate) async fn may_await_deploy(&self, workload: &WorkloadRef, object: Value) -> CommandResult<bool> {
         let live = with_owners(&self.session, Some(&self.clone), object).await;
         let Ok(query) = self.query_of(workload, live).await? else { return Ok(true) };
+        let query = self.with_likeliest_source(query).await?;
         match self.render_merge(&query).await? {
             Ok(merged) if merged.is_deployed_to(&query.live.workload) => Ok(false),
             Err(PlacementError::Absent { .. }) => Ok(false),
@@ -70,7 +63,7 @@ impl BranchReader {
     /// own session has the workload from before the deploy, and `later` from after it.
     pub(crate) async fn may_have_deployed(&self, watched: &Watched, later: &Session) -> CommandResult<bool> {
         let workload = &watched.live.reference;
-        let Ok(query) = self.query(workload).await? else { return Ok(true) };
+        let Ok(query) = self.deploy_query(workload).await? else { return Ok(true) };
         let after = live_source(later, None, workload).await?;
         // The command may have flags or commits that no render has, or apply the checkout in place of the merge.
         let was_applied = after.was_applied_since(&query.live);
@@ -88,14 +81,14 @@ impl BranchReader {
     }
 
     pub(crate) async fn other_image(&self, workload: &WorkloadRef) -> CommandResult<Option<OtherImage>> {
-        let Ok(query) = self.query(workload).await? else { return Ok(None) };
+        let Ok(query) = self.deploy_query(workload).await? else { return Ok(None) };
         let merged = self.render_merge(&query).await?.ok().filter(|merged| !merged.is_approximate());
         Ok(merged.and_then(|merged| OtherImage::find(merged.manifest(), &query.live.workload)))
     }
 
     /// What a deploy of HEAD would take back, because the deployed branch has moved on. Empty if kapr cannot tell.
     pub(crate) async fn taken_back(&self, workload: &WorkloadRef) -> CommandResult<Vec<String>> {
-        let Ok(query) = self.query(workload).await? else { return Ok(Vec::new()) };
+        let Ok(query) = self.deploy_query(workload).await? else { return Ok(Vec::new()) };
         let Some(deployed) = self.deployed(&query).await?.ok().filter(|deployed| deployed.has_advanced()) else {
             return Ok(Vec::new());
         };
@@ -107,9 +100,23 @@ impl BranchReader {
         Ok(older.zip(newer).map_or_default(|(older, newer)| older.lacks_of(&newer)))
     }
 
+    async fn deploy_query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {
+        match self.query(workload).await? {
+            Ok(query) => self.with_likeliest_source(query).await.map(Ok),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    /// The check of a deploy edits nothing, so a candidate that is merely likely is better than none.
+    async fn with_likeliest_source(&self, mut query: Arc<SourceQuery>) -> CommandResult<Arc<SourceQuery>> {
+        let at_head = Box::pin(self.identify_at(&self.head, &mut query)).await?;
+        let Err(PlacementError::UnknownSource(question)) = at_head else { return Ok(query) };
+
+        Ok(question.likeliest().map_or(query.clone(), |candidate| Arc::new(query.assuming(candidate.clone()))))
+    }
+
     async fn render_merge(&self, query: &Arc<SourceQuery>) -> CommandResult<Result<Rendition, PlacementError>> {
-        let query = &mut query.clone();
-        let at_head = Box::pin(self.identify_at(&self.head, query)).await?;
+        let at_head = self.render(&self.head, query, None).await?;
         let Some(deployed) = self.deployed(query).await?.ok().filter(|deployed| deployed.has_advanced()) else {
             return Ok(at_head);
         };

@@ -17,8 +17,8 @@ use crate::repository::site::Sited as _;
 use crate::repository::{CONFIG_FILE, Doubt, PlacementOptions, json};
 
 impl Comparison<'_> {
-    /// Set if the guess does not explain the live resources, and the branch changes a file that may.
-    pub(super) fn doubt_about_guess(&self) -> Option<Doubt> {
+    /// Set if the candidate does not explain the live resources, and the branch changes a file that may.
+    pub(super) fn doubt_about_only_candidate(&self) -> Option<Doubt> {
         let live = &self.query.live;
         if self.declares_other_resources() {
             return Some(Doubt::EntryChangesResources);
@@ -31,15 +31,15 @@ impl Comparison<'_> {
         if !is_deployed_by_tool || !live.owners.is_empty() || live.release.is_some() {
             return None;
         }
-        let guessed = self.base.footprint(self.query).files;
+        let own_files = self.base.footprint(self.query).files;
         let mut feeding =
-            self.changed_files.difference(&guessed).filter(|file| self.may_feed(file, !guessed.is_empty()));
+            self.changed_files.difference(&own_files).filter(|file| self.may_feed(file, !own_files.is_empty()));
         let mut file = feeding.clone().next()?;
-        if self.base.read(self.query, None).is_ok_and(|guess| guess.values == self.query.live_values()) {
+        if self.base.read(self.query, None).is_ok_and(|own| own.values == self.query.live_values()) {
             if self.query.options.naming.declaration.is_some() {
                 return None;
             }
-            // A file without resources is no part of the guess, and may now get its first override.
+            // A file without resources is no part of the candidate, and may now get its first override.
             file = feeding.find(|file| {
                 self.is_named_in(file)
                     && !settings::may_set_resources(&Value::Null, &self.base.documents_of(file).into())
@@ -91,7 +91,7 @@ impl Comparison<'_> {
         self.base.catalog.owners.iter().any(reads)
     }
 
-    fn may_feed(&self, file: &str, has_guess: bool) -> bool {
+    fn may_feed(&self, file: &str, has_candidate: bool) -> bool {
         let [before, after] = [self.base, self.head].map(|commit| {
             // A manifest or patch says which object it is for.
             commit.documents_of(file).into_iter().filter(|document| json::name(document).is_empty()).collect::<Value>()
@@ -111,7 +111,7 @@ impl Comparison<'_> {
         if self.is_of_other_owner(file) {
             is_named && replaces_live_value
         } else {
-            is_named || replaces_live_value || (has_guess && adds_value)
+            is_named || replaces_live_value || (has_candidate && adds_value)
         }
     }
 }
