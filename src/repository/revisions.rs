@@ -149,16 +149,20 @@ impl DeployedBranch {
         *is_shallow && !self.changes(&[], MAX_COMMITS).iter().any(|change| change.at <= at)
     }
 
-    /// Most files have not changed lately, which one list of all changes shows.
+    /// One list of all changes mostly serves all files.
     fn changes_of(&self, files: &[String], since: Timestamp) -> Arc<[Change]> {
         let all = self.changes(&[], MAX_COMMITS);
         let is_complete = all.len() < MAX_COMMITS || all.iter().any(|change| change.at <= since);
 
-        let mut changed = files.to_vec();
-        if is_complete {
-            changed.retain(|file| all.iter().any(|change| change.at > since && change.files.contains(file)));
+        if !is_complete {
+            return self.changes(files, MAX_CHANGES);
         }
-        if changed.is_empty() { Arc::new([]) } else { self.changes(&changed, MAX_CHANGES) }
+
+        let recent = all.iter().filter(|change| change.at > since).map(|change| {
+            let own = change.files.iter().filter(|file| files.contains(file));
+            Change { commit: change.commit.clone(), at: change.at, files: own.cloned().collect() }
+        });
+        recent.filter(|change| !change.files.is_empty()).take(MAX_CHANGES).collect()
     }
 
     /// The commits that have modified any of the files, or any file at all, newest first.

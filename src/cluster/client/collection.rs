@@ -1,4 +1,4 @@
-//! The objects of one kind in one namespace, and the reads that their list can answer in place of the API server.
+//! The objects of one kind in one namespace, or all namespaces, and the reads that their list can answer in place of the API server.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +32,9 @@ impl CollectionRead {
     /// `None` unless a list can answer the GET.
     pub(super) fn of(uri: &Uri) -> Option<Self> {
         let segments = uri.path().split('/').collect::<Vec<_>>();
+        if let ["", "api", "v1", "namespaces", name] = segments[..] {
+            return Some(Self { path: "/api/v1/namespaces".to_owned(), wanted: Wanted::Named(name.to_owned()) });
+        }
         let ["", "apis", group, version, "namespaces", namespace, resource, rest @ ..] = &segments[..] else {
             return None;
         };

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use super::repository::{GIT_ENV, PACE, Team, team_with};
 
-/// The most that one more commit may add.
-const GIT_RUNS_FOR_A_COMMIT: usize = 14;
+/// The most that one more commit may add. One reads the earlier revision of a file that awaits its deploy.
+const GIT_RUNS_FOR_A_COMMIT: usize = 15;
 
 #[derive(Clone, Copy, Debug)]
 struct Runs {
