@@ -73,7 +73,8 @@ fn measure(root: &Path, paths: &BTreeSet<String>, workload_count: usize) -> anyh
     let desired = kapr::source::set::parse_all(&["app=requests.cpu=250m".to_owned()])?;
     for name in (0..workload_count).map(|index| format!("service-{index}")) {
         let annotations = json!({"argocd.argoproj.io/tracking-id": format!("{name}-prod:apps/Deployment:shop/{name}")});
-        let live = LiveSource { workload: json!({"metadata": {"annotations": annotations}}), ..LiveSource::default() };
+        let mut live = LiveSource::default();
+        live.workload = json!({"metadata": {"annotations": annotations}});
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name };
         let placement = repository.place(
             &workload,

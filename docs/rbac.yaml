@@ -13,7 +13,7 @@
 # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.
 # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.
 # kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,
-# with their inline values, instead of asking for a source.
+# with their inline values, instead of asking for a source. It also reads all workloads, to find shared manifests.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -279,11 +279,17 @@ metadata:
   name: kapr-read-owners
   labels: {app.kubernetes.io/name: kubectl-kapr}
 rules:
+- apiGroups: ["apps"]
+  resources: ["daemonsets", "deployments", "statefulsets"]
+  verbs: ["get", "list"]
 - apiGroups: ["argoproj.io"]
   resources: ["applicationsets"]
   verbs: ["get"]
 - apiGroups: ["argoproj.io"]
-  resources: ["applications"]
+  resources: ["applications", "rollouts"]
+  verbs: ["get", "list"]
+- apiGroups: ["batch"]
+  resources: ["cronjobs"]
   verbs: ["get", "list"]
 - apiGroups: ["helm.toolkit.fluxcd.io"]
   resources: ["helmreleases"]

@@ -28,6 +28,7 @@ use crate::render::term::diagnostic::{Diagnostic, Said};
 use crate::render::term::style::Line;
 use crate::render::term::text::sanitize;
 use crate::render::{control, preflight};
+use crate::repository::SourceQuestion;
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -387,9 +388,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::NotRead { .. } => {
                 "check the kubeconfig context, or omit --file, --chart and --values-file to edit the detected source"
             }
-            PlacementError::UnknownSource(_) => {
-                "name this cluster's source with --file, --values-file or --environment"
-            }
+            PlacementError::UnknownSource(question) => last_resort(question),
             PlacementError::Unconfirmed { .. } => {
                 "name this environment's overlay with --file, or its last values file with --values-file"
             }
@@ -409,9 +408,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::SeveralBlocks { .. } => "set the values by hand in the block of this container",
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
-            PlacementError::NoEffect { is_hard_coded: true, .. } | PlacementError::Consumed { .. } => {
-                "set the values by hand"
-            }
+            PlacementError::NoEffect { is_hard_coded: true, .. } => "set the values by hand",
             PlacementError::NoEffect { .. } => "check --values-file and --values-path, or set the values by hand",
             PlacementError::IncompleteSearch { .. } => {
                 "retry, with a longer --render-timeout if it timed out; if it fails again, set the values by hand"
@@ -429,6 +426,14 @@ impl From<PlacementError> for CommandError {
             PlacementError::Uneditable(_) => "correct the file and commit it, or set the values by hand",
         };
         Self::refused(error.to_string()).hint(hint)
+    }
+}
+
+/// For a user whom none of the offered answers suits.
+const fn last_resort(question: &SourceQuestion) -> &'static str {
+    match question.variable_field {
+        Some(_) => "otherwise, give this environment its own overlay or values file, or pass --allow-shared",
+        None => "name this cluster's source with --file, --values-file or --environment",
     }
 }
 

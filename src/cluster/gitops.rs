@@ -121,6 +121,13 @@ async fn list_release_values(api: &Api<Secret>) -> kube::Result<Vec<ReleaseValue
         config: Value,
         manifest: String,
         info: Value,
+        chart: Chart,
+    }
+
+    #[derive(serde::Deserialize, Default)]
+    #[serde(default)]
+    struct Chart {
+        metadata: Value,
     }
 
     let mut releases = Vec::new();
@@ -131,6 +138,7 @@ async fn list_release_values(api: &Api<Secret>) -> kube::Result<Vec<ReleaseValue
             has_owner: release.manifest.contains("helm.toolkit.fluxcd.io/name"),
             name: release.name,
             namespace: release.namespace,
+            chart: release.chart.metadata["name"].as_str().unwrap_or_default().to_owned(),
             values: release.config,
             deployed_at: release.info["last_deployed"].as_str().and_then(|time| time.parse().ok()),
         }));

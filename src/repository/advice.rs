@@ -59,11 +59,12 @@ impl Repository {
         let sought = Sought { subject, desired, accepts_twins: options.allow_shared };
 
         let question = question_after(sought, naming, error);
+        let is_plain_release = live.owner().is_none() && subject.helmfile_releases().is_empty();
         let setup = match error {
             PlacementError::Shared { file, .. } if self.catalog.files.is_chart_template(file) => {
                 Some(format!("make {file} take the resources from the chart's values"))
             }
-            PlacementError::Shared { file, .. } if !live.other_releases.is_empty() && live.owner().is_none() => {
+            PlacementError::Shared { file, .. } if is_plain_release && !live.other_releases.is_empty() => {
                 Some(own_values_file_setup(subject, naming, file))
             }
             PlacementError::Shared { .. } | PlacementError::Generated { .. } => {

@@ -235,12 +235,12 @@ impl Repository {
             let source = &resolved_in(subject, snapshot, source);
             let scope = Scope { subject, snapshot, source };
             let Some(take_out) = &options.take_out else {
-                return place(scope, desired, options, forecast, &self.consumers);
+                return place(scope, desired, options, forecast);
             };
 
             then_place(scope, desired, take_out, forecast, |snapshot, remaining| {
                 let source = &rendered_in(subject, snapshot, source, forecast);
-                place(Scope { subject, snapshot, source }, remaining, options, forecast, &self.consumers)
+                place(Scope { subject, snapshot, source }, remaining, options, forecast)
             })
         })
     }

@@ -53,6 +53,8 @@ pub(crate) struct ReleaseEntry {
     pub cluster: Option<String>,
     #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
     pub namespace_uids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub following_namespaces: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chart: Option<String>,
     /// Lowest precedence first.
@@ -71,6 +73,11 @@ pub(crate) struct HelmfileEntry {
     pub cluster: Option<String>,
     #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
     pub namespace_uids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub following_namespaces: Vec<String>,
+    /// The user has confirmed that the source serves only this environment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
 }
 
 /// What `--file` has chosen for a workload in one cluster.
@@ -85,8 +92,13 @@ pub(crate) struct OverlayEntry {
     pub cluster: Option<String>,
     #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
     pub namespace_uids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub following_namespaces: Vec<String>,
     /// Relative to the root of the repository.
     pub path: String,
+    /// The user has confirmed that the source serves only this environment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
 }
 
 impl OverlayEntry {
@@ -165,6 +177,8 @@ pub(crate) struct ChartEntry {
     pub cluster: Option<String>,
     #[serde(default, rename = "namespaceUIDs", skip_serializing_if = "Vec::is_empty")]
     pub namespace_uids: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub following_namespaces: Vec<String>,
     /// The Argo CD or Flux owner, such as `Application web-prod`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
@@ -210,6 +224,22 @@ impl RepositoryConfig {
             }
         }
         Ok(config)
+    }
+
+    /// The namespaces of the entries that name this one as following them. `None` for an entry without a namespace.
+    pub(crate) fn leaders<'a>(
+        &'a self,
+        namespace: &'a str,
+        live: &'a LiveSource,
+    ) -> impl Iterator<Item = Option<&'a str>> {
+        let charts = self.charts.iter().map(|entry| (entry.site(), Some(entry.namespace.as_str())));
+        let releases = self.releases.iter().map(|entry| (entry.site(), entry.namespace.as_deref()));
+        let helmfiles = self.helmfiles.iter().map(|entry| (entry.site(), entry.namespace.as_deref()));
+        let overlays = self.overlays.iter().map(|entry| (entry.site(), Some(entry.namespace.as_str())));
+
+        let all = charts.chain(releases).chain(helmfiles).chain(overlays);
+        let leading = all.filter(move |(site, own)| *own != Some(namespace) && site.leads(namespace, live));
+        leading.map(|(_, own)| own)
     }
 
     /// The entry for the workload in its environment, or else one for the workload without an environment.
@@ -300,6 +330,7 @@ mod tests {
         let config = RepositoryConfig::read(text).unwrap();
         assert!(config.releases[0].is_pattern() && config.overlays[0].workload.is_none());
         assert_eq!(config.overlays[0].namespace_uids.len(), 1);
+        assert!(config.overlays[1].exclusive && config.overlays[1].following_namespaces == ["pr-*"]);
 
         let written = config.to_text(&RepositoryConfig::default(), "", Layout::default()).unwrap();
         assert_eq!(RepositoryConfig::read(&written).unwrap(), config);
@@ -327,12 +358,7 @@ mod tests {
     #[test]
     fn a_new_entry_keeps_the_comments() {
         let earlier = RepositoryConfig::read(TEXT).unwrap();
-        let entry = HelmfileEntry {
-            environment: "prod".to_owned(),
-            namespace: None,
-            cluster: None,
-            namespace_uids: Vec::new(),
-        };
+        let entry = HelmfileEntry { environment: "prod".to_owned(), ..HelmfileEntry::default() };
         let config = RepositoryConfig { helmfiles: vec![entry], ..earlier.clone() };
         assert_eq!(
             config.to_text(&earlier, TEXT, Layout::default()).unwrap(),

@@ -4,7 +4,6 @@
 use std::fmt;
 
 use super::CONFIG_FILE;
-use super::consumers::Consumer;
 use super::error::PlacementError;
 use super::identify::Basis;
 use crate::core::model::workload::WorkloadRef;
@@ -46,10 +45,6 @@ pub(crate) enum Doubt {
         file: String,
     },
     EntryWithoutCluster,
-    UnknownHelmfileTarget {
-        field: &'static str,
-        root: String,
-    },
     /// The live resources differ from the source, which has an input that kapr cannot read.
     UnreadInput {
         note: String,
@@ -61,7 +56,6 @@ pub(crate) enum Doubt {
         file: String,
         script: String,
     },
-    UnknownConsumers(Vec<Consumer>),
     UnusedEnvironmentChanges {
         environment: String,
     },
@@ -69,9 +63,9 @@ pub(crate) enum Doubt {
         environment: String,
     },
     OptionalTargetPath,
-    /// Another installed release would change, if the edit reaches it.
+    /// Another environment would change, if the edit reaches it.
     MayReadFile {
-        release: String,
+        reader: String,
         file: String,
     },
 }
@@ -93,11 +87,9 @@ impl Doubt {
             | Self::OtherRepository { .. }
             | Self::InstalledValuesUnreadable
             | Self::EntryWithoutCluster
-            | Self::UnknownHelmfileTarget { .. }
             | Self::UnreadInput { .. }
             | Self::UnreadableOwner { .. }
             | Self::MayBeOverwritten { .. }
-            | Self::UnknownConsumers(_)
             | Self::UnusedEnvironmentChanges { .. }
             | Self::MayReadFile { .. }
             | Self::OptionalTargetPath
@@ -152,16 +144,9 @@ impl fmt::Display for Doubt {
             }
             Self::ResourcesDiffer { file } => write!(f, "the resources of the installed release differ from {file}"),
             Self::EntryWithoutCluster => write!(f, "the entry in {CONFIG_FILE} names no cluster"),
-            Self::UnknownHelmfileTarget { field, root } => {
-                write!(f, "kapr cannot read the release's {field} from {root}, so it may have several targets")
-            }
             Self::UnreadInput { note } => write!(f, "the live resources differ from the source, and {note}"),
             Self::UnreadableOwner { owner } => write!(f, "{owner} cannot be read in the cluster"),
             Self::MayBeOverwritten { file, script } => write!(f, "{script} may overwrite {file}"),
-            Self::UnknownConsumers(consumers) => {
-                let names = consumers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-                write!(f, "the edited file may be overwritten or deployed by {names}")
-            }
             Self::UnusedEnvironmentChanges { environment } => {
                 write!(f, "{environment} may change too, if that environment is in use")
             }
@@ -169,8 +154,8 @@ impl fmt::Display for Doubt {
             Self::OptionalTargetPath => {
                 f.write_str("an optional targetPath of valuesFrom overrides the value, if its object exists")
             }
-            Self::MayReadFile { release, file } => {
-                write!(f, "{release} changes too, if it takes its resources from {file}; if not, declare its source")
+            Self::MayReadFile { reader, file } => {
+                write!(f, "{reader} changes too, if it takes its resources from {file}")
             }
         }
     }
@@ -267,15 +252,13 @@ mod tests {
     #[case(Doubt::OtherRepository { repository: x() }, NEVER)]
     #[case(Doubt::InstalledValuesUnreadable, NEVER)]
     #[case(Doubt::EntryWithoutCluster, NEVER)]
-    #[case(Doubt::UnknownHelmfileTarget { field: "x", root: x() }, NEVER)]
     #[case(Doubt::UnreadInput { note: x() }, NEVER)]
     #[case(Doubt::UnreadableOwner { owner: x() }, NEVER)]
     #[case(Doubt::MayBeOverwritten { file: x(), script: x() }, NEVER)]
-    #[case(Doubt::UnknownConsumers(Vec::new()), NEVER)]
     #[case(Doubt::UnusedEnvironmentChanges { environment: x() }, NEVER)]
     #[case(Doubt::EnvironmentNotRendered { environment: x() }, NEVER)]
     #[case(Doubt::OptionalTargetPath, NEVER)]
-    #[case(Doubt::MayReadFile { release: x(), file: x() }, NEVER)]
+    #[case(Doubt::MayReadFile { reader: x(), file: x() }, NEVER)]
     #[case(Doubt::PluginChangesResources { path: x() }, UNLESS_NAMED)]
     #[case(Doubt::UnreadableValuesSetResources, UNLESS_NAMED)]
     #[case(Doubt::ResourcesDiffer { file: x() }, [Refuse, Unverified, Refuse, Refuse])]

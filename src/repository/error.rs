@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::consumers::{Consumer, Usage};
 use super::{SourceQuestion, json};
 use crate::core::base::name_list::name_list;
 use crate::core::model::resources::{ResourceKey, Resources};
@@ -58,11 +57,9 @@ pub enum PlacementError {
     TargetPath { container: String, owner: String },
     #[error("{other} applies {workload} too, and no edit gives the values to these two owners alone")]
     AppliedTwice { workload: WorkloadRef, other: String },
-    /// `other`: another environment that reads the file.
+    /// `other`: another environment that reads the file. `is_observed`: the cluster or `.kapr.yaml` shows it.
     #[error("editing {file} would also change {other}")]
-    Shared { file: String, other: String },
-    #[error("{consumer} appears to {}", describe_usage(file, consumer.usage))]
-    Consumed { file: String, consumer: Consumer },
+    Shared { file: String, other: String, is_observed: bool },
     #[error("editing {file} would also change {field}")]
     SideEffect { file: String, field: String, shared: Option<SharedBlock> },
     #[error("editing {file} would also change {}, which replaces the pods", list(followers))]
@@ -187,11 +184,7 @@ impl PlacementError {
     pub(crate) const fn is_about_the_edit(&self) -> bool {
         matches!(
             self,
-            Self::Shared { .. }
-                | Self::Consumed { .. }
-                | Self::SideEffect { .. }
-                | Self::ReplacesPods { .. }
-                | Self::Generated { .. }
+            Self::Shared { .. } | Self::SideEffect { .. } | Self::ReplacesPods { .. } | Self::Generated { .. }
         )
     }
 
@@ -201,9 +194,8 @@ impl PlacementError {
     }
 
     /// Whether a script or tool is known to write the file.
-    pub(super) fn is_overwritten(&self) -> bool {
+    pub(super) const fn is_overwritten(&self) -> bool {
         matches!(self, Self::Generated { generator: Some(_), .. })
-            || matches!(self, Self::Consumed { consumer, .. } if consumer.usage == Usage::Writes)
     }
 
     /// Of several rejected edits, the one with the highest rank is reported.
@@ -211,20 +203,12 @@ impl PlacementError {
         match self {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) | Self::AppliedTwice { .. } => 3,
-            Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
+            Self::Shared { .. } | Self::Unconfirmed { .. } => 2,
             Self::SideEffect { .. } | Self::ReplacesPods { .. } | Self::InTemplate(_) | Self::SchemaMismatch { .. } => {
                 1
             }
             _ => 0,
         }
-    }
-}
-
-pub(super) fn describe_usage(file: &str, usage: Usage) -> String {
-    match usage {
-        Usage::Writes | Usage::Downloads | Usage::MayWrite => format!("overwrite {file}"),
-        Usage::DeploysElsewhere => format!("deploy {file} to another environment"),
-        Usage::MayDeploy | Usage::Reads => format!("read {file}"),
     }
 }
 

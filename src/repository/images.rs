@@ -44,6 +44,16 @@ impl<'a> Image<'a> {
     }
 }
 
+/// Whether the containers of the same name in two workloads run the same software, in any version.
+pub(crate) fn have_same_repositories(left: &Value, right: &Value) -> bool {
+    let pairs = json::containers(left).filter_map(|(_, own)| {
+        let (_, other) = json::containers(right).find(|(_, other)| other["name"] == own["name"])?;
+        Some([own, other].map(|container| Image::parse(string(&container["image"])).repository))
+    });
+    let pairs = pairs.collect::<Vec<_>>();
+    !pairs.is_empty() && pairs.iter().all(|[own, other]| own == other)
+}
+
 impl OtherImage {
     /// That of the first container that has one.
     pub(crate) fn find(rendered: &Value, live: &Value) -> Option<Self> {

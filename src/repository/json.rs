@@ -30,7 +30,13 @@ pub(crate) fn name(object: &Value) -> &str {
     string(&object["metadata"]["name"])
 }
 
+/// `None` also for a variable, which the deploy may fill in with any namespace.
 pub(crate) fn namespace(object: &Value) -> Option<&str> {
+    written_namespace(object).filter(|namespace| !namespace.contains('$'))
+}
+
+/// What kustomize matches a patch with.
+pub(crate) fn written_namespace(object: &Value) -> Option<&str> {
     object["metadata"]["namespace"].as_str().filter(|namespace| !namespace.is_empty())
 }
 

@@ -11,6 +11,7 @@ use super::files::join;
 use super::hand_edits::writes_selector;
 use super::json::{self, string};
 use super::operated::Operated;
+use super::render::build::Build;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::managed_by::Deployer;
 pub use crate::core::model::workload::managed_by::ReleaseValues;
@@ -118,12 +119,12 @@ pub struct LiveSource {
     pub amounts_of_runs: BTreeSet<(ResourceKey, u64)>,
     /// The other releases that may read an edited file. They are only read once an edit is known.
     pub other_releases: Vec<OtherRelease>,
+    /// The other namespaces that have a workload of this name, each with a build that may deploy it. Read just as late.
+    pub(crate) namesakes: Vec<(String, Build)>,
     /// Identifies the cluster in `.kapr.yaml`.
     pub cluster: String,
     /// Does the same for a user who may read only this namespace.
     pub namespace_uid: Option<String>,
-    /// The kubeconfig context, to compare with those that scripts name.
-    pub context: Option<String>,
     /// The path of the repository that the owner syncs, if that is known not to be this one.
     pub other_repository: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! Resource changes in a git work tree. `discovery/` indexes it, `identify/` finds the source of a workload, `edit/` finds
 //! and verifies the edit, and `readers/` says who else it reaches. `render/` runs kustomize and Helm on a scratch copy,
-//! `consumers/` reads what cannot be rendered, and `git_change.rs` commits. `committed/` reads the values that a commit renders.
+//! `script_outputs/` finds generated files, and `git_change.rs` commits. `committed/` reads the values that a commit renders.
 //!
 //! Only `git_change.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 //!
@@ -16,7 +16,6 @@ mod advice;
 mod ahead;
 pub(crate) mod committed;
 pub(crate) mod config;
-mod consumers;
 pub(crate) mod deploy;
 mod discovery;
 mod doubt;
@@ -51,12 +50,13 @@ mod render;
 mod revisions;
 mod saved;
 mod saving;
+mod script_outputs;
 mod site;
+mod stages;
 
 pub use self::advice::Advice;
 pub(crate) use self::ahead::{PredictedRender, Request};
 pub(crate) use self::config::CONFIG_FILE;
-use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 pub use self::discovery::declaration::{Declaration, DeclaredRelease};
 pub(crate) use self::discovery::owner::application_sources;
@@ -75,10 +75,9 @@ use self::identify::undone::undone_source;
 pub use self::identify::unknown::SourceQuestion;
 pub(crate) use self::identify::verdict::Verdict;
 use self::identify::{Scope, Sought, identify, select_among, with_source};
-use self::live::{LiveSource, ReleaseValues};
+use self::live::LiveSource;
 use self::memo::Memo;
 pub use self::naming::{NamedBy, Naming};
-use self::readers::installed::reading;
 pub use self::render::Renderer;
 use self::render::build::Build;
 pub use self::render::capabilities::Capabilities;
@@ -95,7 +94,6 @@ use crate::repository::discovery::subject::Subject;
 #[derive(Debug)]
 pub struct Repository {
     catalog: Catalog,
-    consumers: Consumers,
     /// The entries of `.kapr.yaml` that this command saves.
     declared: Edits,
     edits: Edits,
@@ -138,15 +136,18 @@ impl Placement {
     pub(crate) fn also_changes(&self) -> BTreeSet<String> {
         self.shared_with.iter().map(Hint::to_data).chain(self.followers.iter().cloned()).collect()
     }
-
-    /// The files that mention an edited file, and are no reason to doubt the edit.
-    pub(crate) fn mentioned_in(&self) -> impl Iterator<Item = &str> {
-        let harmless = self.unknown_consumers.iter().filter(|consumer| consumer.usage == Usage::Reads);
-        harmless.map(|consumer| consumer.file.as_str())
-    }
 }
 
 impl PlacementOptions {
+    const fn is_undo(&self) -> bool {
+        self.undone.is_some() || self.take_out.is_some()
+    }
+
+    /// An undo only brings back what the others had too.
+    const fn may_lower_others(&self) -> bool {
+        self.allow_shared || self.is_undo()
+    }
+
     /// Taking values out only brings back what the merge base has.
     const fn accepts_followers(&self) -> bool {
         self.allow_followers || self.allow_shared || self.take_out.is_some()
@@ -156,11 +157,8 @@ impl PlacementOptions {
 impl Repository {
     /// `remotes`: the URLs of the git remotes.
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        let catalog = Catalog::new(files, renderer, remotes);
-        let consumers = Consumers::read(&catalog);
         Self {
-            catalog,
-            consumers,
+            catalog: Catalog::new(files, renderer, remotes),
             declared: Edits::new(),
             edits: Edits::new(),
             steps: Vec::new(),
@@ -206,27 +204,16 @@ impl Repository {
         let result = unshared
             .or_else(|error| if options.allow_shared { self.search(sought, naming, options) } else { Err(error) });
         let mut placement = result.map_err(|error| advice::unless_hard_coded(sought, snapshot, error))?;
-        placement.assumed.clone_from(&naming.assumed);
+        placement.undone = options.is_undo().then(|| Undone { source: naming.assumed.clone(), ..Undone::default() });
+        let needs_answer = placement.is_decrease && !options.may_lower_others();
+        if let Some(question) = placement.question.take_if(|_| !needs_answer) {
+            placement.shared_with.insert(question.other_environments().into());
+        }
         placement.inputs = self.inputs.get_or_compute(placement.inputs.clone(), || placement.inputs.clone());
         if let Some(reason) = placement.unverified().filter(|_| options.strict) {
             return Err(PlacementError::Unverified { workload: workload.clone(), reason });
         }
         self.with_schema_check(placement, live)
-    }
-
-    /// Those of the `installed` releases that may read a values file of the placement.
-    pub(crate) fn possible_readers<'a>(
-        &self,
-        workload: &WorkloadRef,
-        live: &LiveSource,
-        placement: &Placement,
-        installed: &'a [ReleaseValues],
-    ) -> Vec<&'a ReleaseValues> {
-        let subject = self.subject(workload, live);
-        let readers = installed.iter().filter(|release| {
-            placement.values_files.iter().any(|file| reading(subject, self.snapshot(), release, file).is_some())
-        });
-        readers.collect()
     }
 
     /// The renders of the search leave out a values schema with remote references.
@@ -274,7 +261,7 @@ impl Repository {
         let snapshot = self.snapshot();
         let place_after = |snapshot: Snapshot<'_>, desired: &ContainerResources| {
             with_source(Sought { desired, ..sought }, snapshot, naming, |source| {
-                place(Scope { subject, snapshot, source }, desired, options, None, &self.consumers)
+                place(Scope { subject, snapshot, source }, desired, options, None)
             })
         };
         let Some(take_out) = &options.take_out else { return place_after(snapshot, desired) };

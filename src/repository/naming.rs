@@ -21,6 +21,8 @@ pub struct Naming {
     /// The values file to edit.
     pub values_file: Option<String>,
     pub declaration: Option<Declaration>,
+    /// The user says that the named source serves only this environment.
+    pub is_exclusive: bool,
     /// Set once the entries of `.kapr.yaml` have been applied.
     pub named_by: Option<NamedBy>,
     /// The paths that `.kapr.yaml` has for any workload of the namespace.

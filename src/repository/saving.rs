@@ -10,7 +10,8 @@ use super::files::Snapshot;
 use super::identify::answer::{NAME, or_root};
 use super::identify::installed::is_only_values_file;
 use super::identify::verdict::{Verdict, verdict};
-use super::identify::{Sought, Source, identify};
+use super::identify::{Scope, Sought, Source, identify};
+use super::readers::variables;
 use super::render::build::{Build, HelmBuild};
 use super::saved::{helmfile_entry, named_source, overlay_entry, release_entry, release_identity};
 use super::site::{Site, Sited};
@@ -37,6 +38,8 @@ struct Saving<'a> {
     source: &'a Source,
     /// The flags are for several workloads, and so describe a whole release.
     is_for_several: bool,
+    /// They answer the question whether the source serves only this environment.
+    is_exclusive: bool,
 }
 
 impl Repository {
@@ -74,7 +77,8 @@ impl Repository {
         if named.named_by == Some(NamedBy::Flags)
             && let Ok(source) = &identify(sought, snapshot, named)
         {
-            let saving = Saving { subject, snapshot, flags, named, source, is_for_several };
+            let is_exclusive = flags.is_exclusive && variables::question(Scope { subject, snapshot, source }).is_some();
+            let saving = Saving { subject, snapshot, flags, named, source, is_for_several, is_exclusive };
             saving.save_chart(config);
             saving.save_environment(config);
             saving.save_overlay(sought, config);
@@ -222,7 +226,12 @@ impl Saving<'_> {
 
         let known = helmfile_entry(subject, snapshot, config).ok().flatten().cloned();
         let same = known.clone().filter(|known| known.environment == environment);
-        self.set(&mut config.helmfiles, known, same.unwrap_or(new));
+        let entry = same.unwrap_or(new);
+        self.set(
+            &mut config.helmfiles,
+            known,
+            HelmfileEntry { exclusive: entry.exclusive || self.is_exclusive, ..entry },
+        );
     }
 
     fn save_overlay(&self, sought: Sought<'_>, config: &mut RepositoryConfig) {
@@ -233,13 +242,15 @@ impl Saving<'_> {
 
         let known = overlay_entry(subject, config).cloned();
         if let Some(known) = known.clone().filter(|known| known.file_for(subject) == named.file) {
-            return self.set(&mut config.overlays, Some(known.clone()), known);
+            let exclusive = known.exclusive || self.is_exclusive;
+            return self.set(&mut config.overlays, Some(known.clone()), OverlayEntry { exclusive, ..known });
         }
 
         let entry = OverlayEntry {
             namespace: subject.workload.namespace.clone(),
             workload: (!flags.has_pattern()).then(|| subject.workload.to_string()),
             path: or_root(file),
+            exclusive: self.is_exclusive,
             ..OverlayEntry::default()
         };
         self.set(&mut config.overlays, known.filter(|known| known.workload.is_some() || flags.has_pattern()), entry);

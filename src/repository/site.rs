@@ -1,6 +1,7 @@
 //! The cluster to which an entry of `.kapr.yaml` applies.
 
 use super::config::{ChartEntry, HelmfileEntry, OverlayEntry, ReleaseEntry};
+use super::discovery::glob::{Glob, Wildcards};
 use super::live::LiveSource;
 
 /// An entry without any UID applies everywhere.
@@ -8,6 +9,8 @@ use super::live::LiveSource;
 pub(crate) struct Site {
     pub cluster: Option<String>,
     pub namespace_uids: Vec<String>,
+    /// Those that are meant to get the same values, as names or glob patterns.
+    pub following_namespaces: Vec<String>,
 }
 
 impl Site {
@@ -17,6 +20,7 @@ impl Site {
         Self {
             cluster: needs_cluster.then(|| live.cluster.clone()),
             namespace_uids: Vec::from_iter(live.namespace_uid.clone()),
+            following_namespaces: Vec::new(),
         }
     }
 
@@ -39,6 +43,13 @@ impl Site {
     /// Whether a user who may read only the workload's namespace would find the entry too.
     pub(crate) fn serves_every_user(&self, live: &LiveSource) -> bool {
         !self.is_scoped() || live.namespace_uid.is_none() || self.has_namespace(live)
+    }
+
+    /// Whether it names the namespace as following its own, and is not known to be for another cluster.
+    pub(crate) fn leads(&self, namespace: &str, live: &LiveSource) -> bool {
+        let is_other_cluster = self.cluster.is_some() && live.knows_cluster() && !self.is_here(live);
+        let is_named = |pattern: &String| Glob::new(pattern, Wildcards::CrossDirectories).matches(namespace);
+        !is_other_cluster && self.following_namespaces.iter().any(is_named)
     }
 
     /// Whether both name their cluster, and it is not the same.
@@ -68,11 +79,11 @@ macro_rules! sited {
     ($($entry:ty),*) => {$(
         impl Sited for $entry {
             fn site(&self) -> Site {
-                Site { cluster: self.cluster.clone(), namespace_uids: self.namespace_uids.clone() }
+                Site { cluster: self.cluster.clone(), namespace_uids: self.namespace_uids.clone(), following_namespaces: self.following_namespaces.clone() }
             }
 
-            fn at(self, Site { cluster, namespace_uids }: Site) -> Self {
-                Self { cluster, namespace_uids, ..self }
+            fn at(self, Site { cluster, namespace_uids, following_namespaces }: Site) -> Self {
+                Self { cluster, namespace_uids, following_namespaces, ..self }
             }
         }
     )*};

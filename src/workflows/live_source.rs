@@ -34,12 +34,11 @@ pub(crate) async fn with_owners(session: &Session, clone: Option<&LocalClone>, o
     let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     // If the cluster ID is not readable, the workload's UID also tells clusters apart.
     let cluster = clone.and_then(|clone| clone.cluster_id.clone()).unwrap_or(workload_uid);
-    let context = session.connection.context.clone();
     let namespace = object["metadata"]["namespace"].as_str();
     let namespace_uid = OptionFuture::from(namespace.map(|name| gitops::namespace_uid(&session.connection, name)));
     let namespace_uid = Box::pin(namespace_uid).await.flatten();
 
-    let mut live = LiveSource { workload: object, cluster, namespace_uid, context, ..LiveSource::default() };
+    let mut live = LiveSource { workload: object, cluster, namespace_uid, ..LiveSource::default() };
     let owner = live.owner();
     if let Some(owner) = &owner {
         live.owners.extend(owner_object(session, owner).await);

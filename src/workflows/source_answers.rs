@@ -48,9 +48,13 @@ impl AnswerCommands {
     fn hint(&self, offer: &Offer) -> Hint {
         let command =
             offer.covered.iter().fold(Suggestion::kapr("commit"), |command, (workload, _)| command.on(workload));
-        let force = if offer.refuted_by.is_some() { " --force" } else { "" };
+        let force = if offer.refuted_by.is_some() || offer.variable_field.is_some() { " --force" } else { "" };
         let flags = format!(" --from git{}{}{force} --yes", self.flags, self.flags_of(&offer.answer));
-        hint![format!("if this cluster deploys {} ({}): ", offer.answer, describe(offer)), command.with_flags(&flags)]
+        let condition = match offer.variable_field {
+            Some(_) => format!("if {} serves only this environment: ", offer.answer),
+            None => format!("if this cluster deploys {} ({}): ", offer.answer, describe(offer)),
+        };
+        hint![condition, command.with_flags(&flags)]
     }
 
     fn flags_of(&self, answer: &Answer) -> String {

@@ -63,7 +63,7 @@ pub(crate) fn reference_yaml() -> String {
          # optional: with it, plan, rollout and adopt check in a dry run that admission accepts the next pod.\n\
          # kapr-verify-startup can create and delete any pod of its namespace; its replace mode also needs kapr-evict.\n\
          # kapr-read-owners (optional, one ClusterRoleBinding) lets commit and --from git read Argo CD and Flux objects,\n\
-         # with their inline values, instead of asking for a source.\n",
+         # with their inline values, instead of asking for a source. It also reads all workloads, to find shared manifests.\n",
     );
     let roles = [
         ("kapr-rollout", rollout),

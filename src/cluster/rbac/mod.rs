@@ -36,7 +36,7 @@ pub enum RbacFeature {
     Adopt,
     /// `--verify-startup`. Its `replace` mode also needs [`Self::Evict`].
     VerifyStartup,
-    /// `commit` and `--from git`, to read the Argo CD and Flux objects that name a source.
+    /// `commit` and `--from git`, to read the Argo CD and Flux objects that name a source, and the workloads that share one.
     ReadOwners,
 }
 
@@ -288,6 +288,11 @@ const READ_OWNERS: &[PermissionRule] = &[
     optional("gitrepositories.source.toolkit.fluxcd.io", &["get", "list"], "tell this repository from others")
         .cluster_wide(),
     optional("helmreleases.helm.toolkit.fluxcd.io", &["get"], "find the source of a workload").cluster_wide(),
+    optional("deployments.apps", &["get", "list"], "see if another namespace shares a manifest").cluster_wide(),
+    optional("statefulsets.apps", &["get", "list"], "see if another namespace shares a manifest").cluster_wide(),
+    optional("daemonsets.apps", &["get", "list"], "see if another namespace shares a manifest").cluster_wide(),
+    optional("rollouts.argoproj.io", &["get", "list"], "see if another namespace shares a manifest").cluster_wide(),
+    optional("cronjobs.batch", &["get", "list"], "see if another namespace shares a manifest").cluster_wide(),
 ];
 
 /// A feature's permissions, one per verb, in order of use.

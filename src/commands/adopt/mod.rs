@@ -59,6 +59,7 @@ use crate::render::connection_flags::ConnectionFlags;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::{OutputFlag, Progress};
 use crate::workflows::branch::remote_tip::PendingMerge;
+use crate::workflows::branch::steps::DEPLOY_PLACEHOLDER;
 use crate::workflows::pipeline::Clusters;
 use crate::workflows::pipeline::execute::{RunEnvironment, execute_request};
 
@@ -152,15 +153,24 @@ impl AdoptArgs {
     }
 }
 
-pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
-    formats::validate(&output.output, "adopt")?;
+fn check_command(args: &AdoptArgs) -> CommandResult<()> {
     if args.command.is_empty() && args.ends_with_separator {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
+    }
+    if args.command.iter().any(|word| word.contains(DEPLOY_PLACEHOLDER)) {
+        return Err(CommandError::usage(format!("{DEPLOY_PLACEHOLDER} is a placeholder; nothing was changed"))
+            .hint("replace it with the command that your pipeline runs, or with one that starts the pipeline"));
     }
     if args.selection.is_git() && !args.waits_for_manifest() {
         return Err(CommandError::usage("--from git requires the command that merges the branch, or --hold")
             .hint("add `-- COMMAND`, or add --hold and merge in the browser once the workloads are held"));
     }
+    Ok(())
+}
+
+pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult<CommandOutcome> {
+    formats::validate(&output.output, "adopt")?;
+    check_command(args)?;
     let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
         Clusters::connect_contexts(&args.contexts_arg.named(), kube, output, "adopt").await?
     } else {

@@ -148,10 +148,7 @@ impl Answers<'_> {
             let workloads = take_asked(&mut open, chosen.or(offers.first()));
 
             if let Some(offer) = chosen {
-                config = self
-                    .planner
-                    .declare(self.session, config, &workloads, &offer.answer.naming(), self.signals)
-                    .await?;
+                config = self.planner.declare(self.session, config, &workloads, &offer.naming(), self.signals).await?;
                 answered.extend(workloads);
             }
         }

@@ -225,7 +225,7 @@ impl Chooser<'_> {
         };
         Ok(match Box::pin(self.planner.place(self.session, &item.recommendation, self.signals)).await? {
             Ok(placement) => {
-                if let Some(candidate) = &placement.assumed {
+                if let Some(candidate) = placement.undone.as_ref().and_then(|undone| undone.source.as_ref()) {
                     self.reader.assume(&present.reference, candidate.clone());
                 }
                 Choice::Placed(Box::new(CommitItem { placement, ..item }))

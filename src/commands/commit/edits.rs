@@ -82,7 +82,7 @@ pub(super) async fn plan_edits(
     selected: &[WorkloadState],
     proposed: Option<&Proposed>,
     tally: &Arc<Tally>,
-    may_ask: bool,
+    may_ask: impl Fn(&SourceQuestion) -> bool,
 ) -> CommandResult<Planned> {
     let Chooser { session, planner, signals, .. } = *chooser;
     let mut planning = Planning { chooser, proposed, selected, items: Vec::new(), others: Vec::new() };
@@ -103,7 +103,7 @@ pub(super) async fn plan_edits(
         NoEdit::Refused { cause: Some(Cause::UnknownSource(question)), .. } => Some(question.about(&present.reference)),
         _ => None,
     });
-    let questions = questions.filter(|_| may_ask).collect::<Vec<_>>();
+    let questions = questions.filter(may_ask).collect::<Vec<_>>();
     if !questions.is_empty() {
         return Ok(Planned::Questions(questions));
     }
@@ -249,6 +249,7 @@ impl<'a> Planning<'a> {
         Ok(match reader.identify(workload, &Chosen::default()).await? {
             Identity::Certain => None,
             Identity::Namesake => Some(NoEdit::LeftOut(Some("only its name matches a manifest".to_owned()))),
+            Identity::Follower { leader } => Some(NoEdit::LeftOut(Some(format!("it follows namespace {leader}")))),
             Identity::Ambiguous(problem) if is_chosen => {
                 warn(&[format!(
                     "{}: check that the edited manifest is its own: {}",

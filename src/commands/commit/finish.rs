@@ -39,7 +39,6 @@ pub(super) async fn finish(
         reverted.name_commits(git, &items).await?;
     }
     warn_if_shallow(chooser, &items).await;
-    output::note_scripts(&items);
     output::note_schemas(&items);
     output::note_operators(&items);
     if items.is_empty() && some_not_planned {

@@ -32,6 +32,7 @@ mod take_out;
 mod untestable;
 mod write;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -61,8 +62,8 @@ use crate::cli::ui::signals;
 use crate::cli::ui::streams::write_stderr;
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::error::{CommandError, CommandResult};
-use crate::repository::Tools;
 use crate::repository::git::Git;
+use crate::repository::{SourceQuestion, Tools};
 use crate::workflows::branch::BranchReader;
 use crate::workflows::branch::blocked::{Blocked, find as find_blocked};
 use crate::workflows::planner::Planner;
@@ -140,10 +141,12 @@ pub struct CommitArgs {
     /// Refuse an edit that rendering cannot verify or admission rejects
     #[arg(long)]
     pub strict: bool,
-    /// Allow an edit that also changes other environments or containers, or that a script may overwrite
+    /// Allow an edit that also changes other environments or containers, or that a script appears to generate
     #[arg(long)]
     pub allow_shared: bool,
     /// Take the source that the flags name, although the cluster fits another one better
+    ///
+    /// With --from git, it also confirms that a source whose namespace is a variable serves only this environment.
     #[arg(long, hide_short_help = true)]
     pub force: bool,
     /// Do not download charts or remote kustomize bases, and do not ask git remotes
@@ -241,7 +244,7 @@ struct Task {
     tools: Tools,
 }
 
-/// Plans once more if the user answers questions.
+/// Plans again if the user answers questions. An answer about a source may lead to one about its other uses.
 async fn plan_and_finish(
     mut answers: Answers<'_>,
     mut reader: BranchReader,
@@ -249,7 +252,7 @@ async fn plan_and_finish(
 ) -> CommandResult<CommandOutcome> {
     let Answers { args, session, git, signals, .. } = answers;
     let Task { selected, unread, proposed, blocked, reverted, tools } = task;
-    let mut may_ask = args.may_ask();
+    let mut asked = BTreeSet::new();
     loop {
         reader = reader.with_options(answers.planner.options().clone());
         let chooser = Chooser {
@@ -264,12 +267,14 @@ async fn plan_and_finish(
             rejections: &Rejections::default(),
         };
         let tally = Tally::new(selected.len());
+        let key = |question: &SourceQuestion| (question.workload.clone(), question.variable_field);
+        let may_ask = |question: &SourceQuestion| args.may_ask() && !asked.contains(&key(question));
         let planning = plan_edits(&chooser, &selected, proposed.as_ref(), &tally, may_ask);
         let edits = match tally.during(session, &tools, planning).await? {
             Planned::Edits(edits) => edits,
             Planned::Questions(questions) => {
                 Box::pin(answers.ask(&questions)).await?;
-                may_ask = false;
+                asked.extend(questions.iter().map(key));
                 continue;
             }
         };

@@ -9,7 +9,7 @@ use crate::core::testing::{containers, workload};
 use crate::manifest::job::FleetJob;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
-use crate::render::term::text::{file_list_word, refspec_word, sanitize, shell_quote};
+use crate::render::term::text::{refspec_word, sanitize, shell_quote};
 use crate::repository::config::RepositoryConfig;
 
 const PARTS: [&str; 22] = [
@@ -60,14 +60,11 @@ proptest! {
     #[cfg(unix)]
     #[test]
     fn a_printed_command_has_the_name(name in any_name()) {
-        let arguments = through_shell(&[shell_quote(&name), file_list_word(&name), refspec_word(&name)]);
+        let arguments = through_shell(&[shell_quote(&name), refspec_word(&name)]);
         prop_assert_eq!(&arguments[0], &name);
 
-        let mut files = csv::ReaderBuilder::new().has_headers(false).from_reader(arguments[1].as_bytes());
-        prop_assert_eq!(files.records().next().unwrap().unwrap(), vec![name.clone()]);
-
-        prop_assert!(!arguments[2].starts_with(['+', '-']));
-        prop_assert_eq!(arguments[2].trim_start_matches("refs/heads/"), name);
+        prop_assert!(!arguments[1].starts_with(['+', '-']));
+        prop_assert_eq!(arguments[1].trim_start_matches("refs/heads/"), name);
     }
 
     #[test]

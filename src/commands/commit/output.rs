@@ -68,7 +68,6 @@ impl CommitItem {
             });
             json!({"container": change.container, "values": values.collect::<Vec<_>>()})
         });
-        let consumers = self.placement.unknown_consumers.iter();
         json!({
             "workload": self.recommendation.workload,
             "run": self.evidence.run().map(|run| run.run),
@@ -80,7 +79,6 @@ impl CommitItem {
             "verified": self.placement.unverified().is_none(),
             "notVerifiedReason": self.placement.unverified(),
             "notes": self.placement.unread,
-            "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "alsoChanges": self.placement.also_changes(),
             "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),
             "withoutCanary": self.evidence.new_pods(),
@@ -180,15 +178,6 @@ pub(super) fn note_operators(items: &[CommitItem]) {
     let names = name_list(names.collect::<BTreeSet<_>>(), MAX_NAMES);
     if !names.is_empty() {
         note(format!("the operator's reaction to the edit of {names} was not tested"));
-    }
-}
-
-/// Names, once for all workloads, the scripts that mention an edited file without making the edit unverified.
-pub(super) fn note_scripts(items: &[CommitItem]) {
-    let files = items.iter().flat_map(|item| item.placement.mentioned_in()).map(str::to_owned).collect::<BTreeSet<_>>();
-    if !files.is_empty() {
-        let names = name_list(files, MAX_NAMES);
-        note(format!("the edited files are also mentioned in {}, which kapr does not run", sanitize(&names)));
     }
 }
 

@@ -19,8 +19,13 @@ pub(super) async fn ask_for_source<'a>(
     workload: &WorkloadRef,
     offers: &'a [Offer],
 ) -> CommandResult<Option<&'a Offer>> {
-    if offers.is_empty() {
-        return Ok(None);
+    let Some(first) = offers.first() else { return Ok(None) };
+    if let Some(field) = first.variable_field {
+        let question = format!(
+            "The {field} of {} is a variable. Does it serve only namespace {} of this cluster, and no other environment?",
+            first.answer, workload.namespace
+        );
+        return Ok(is_affirmed(&question).await?.then_some(first));
     }
 
     let mut preface = list(workload, offers, stderr_columns());

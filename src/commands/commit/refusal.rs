@@ -14,6 +14,9 @@ use crate::workflows::validated_values::WorkloadState;
 
 const SHARED_KEY_HINT: &str = "a shared key keeps the highest amount that any of its containers needs; to lower only this one, give it a key of its own";
 
+const OBSERVED_HINT: &str = "if the other one has files of its own, declare them; if it is meant to get the same values, as \
+    a preview is, name its namespace under followingNamespaces in this workload's entry of .kapr.yaml";
+
 /// How to stop the proposals for these workloads, in one command for each namespace.
 pub(super) fn ignore_hints<'a>(workloads: impl IntoIterator<Item = &'a WorkloadRef>) -> Vec<Hint> {
     let mut by_namespace = BTreeMap::<&str, Suggestion>::new();
@@ -59,6 +62,7 @@ fn with_hints(chooser: &Chooser<'_>, Refusal { error, advice }: Refusal, item: &
     let owner = item.owner.as_deref().filter(|_| matches!(error, PlacementError::Absent { .. }));
     let has_shared_key = matches!(error, PlacementError::SideEffect { shared: Some(_), .. });
     let shared_hint = (has_shared_key && !chooser.args.selection.filename.is_empty()).then_some(SHARED_KEY_HINT);
+    let is_observed = matches!(error, PlacementError::Shared { is_observed: true, .. });
     let mut error = CommandError::from(error);
     if let Some(hint) = advice.setup.as_deref().or(shared_hint) {
         error.hints = vec![hint.into()];
@@ -78,6 +82,9 @@ fn with_hints(chooser: &Chooser<'_>, Refusal { error, advice }: Refusal, item: &
             .take(1)
             .map(|hint| hint![hint.clone(), format!(", or pass --allow-shared {effect}")])
             .collect();
+    }
+    if is_observed {
+        error = error.hint(OBSERVED_HINT);
     }
     if !advice.release_files.is_empty() {
         error = error.hint(format!("the release has its values from {}", advice.release_files.join(", ")));

@@ -122,10 +122,7 @@ impl Chooser<'_> {
         });
 
         let chooser = Chooser { planner: &planner, ..*self };
-        let mut choice = Box::pin(chooser.restore(present, &revert.restored, &evidence)).await?;
-        if only_removes && let Choice::Placed(item) = &mut choice {
-            item.placement.deploy = item.placement.deploy.clone().for_removal();
-        }
+        let choice = Box::pin(chooser.restore(present, &revert.restored, &evidence)).await?;
 
         let removed = revert.removed();
         if !only_removes && !removed.is_empty() && !choice.writes_nothing() && matches!(choice, Choice::Placed(_)) {
@@ -157,7 +154,7 @@ impl Chooser<'_> {
         }
     }
 
-    /// The printed `helm upgrade` reuses the installed values, because the release may have some that git lacks.
+    /// The user's `helm upgrade` may reuse the installed values.
     fn name_reused_values(&self, workload: &WorkloadRef, revert: &Revert) {
         let removed = revert.removed();
         if removed.is_empty() {

@@ -83,7 +83,11 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
         }
         refused.extend(group.iter().map(|one| Refused::new(one.workload, &one.error)));
     }
+
+    let is_known = |one: &Skipped<'_>| one.question().is_some_and(|question| question.variable_field.is_some());
+    let (maybe_shared, unknown): (Vec<_>, Vec<_>) = unknown.into_iter().partition(is_known);
     refused.extend(report_unknown(chooser, unknown));
+    refused.extend(report_unknown(chooser, maybe_shared));
     refused
 }
 
@@ -98,7 +102,8 @@ fn report_unknown(chooser: &Chooser<'_>, unknown: Vec<Skipped<'_>>) -> Vec<Refus
     for (index, Skipped { workload, mut error, .. }) in unknown.into_iter().enumerate() {
         let asked = if index == 0 { &questions[..] } else { &questions[index..=index] };
         let hints = commands.hints(&asked.iter().collect::<Vec<_>>());
-        let shown = hints.len().max(1);
+        let is_yes_or_no = questions[0].variable_field.is_some();
+        let shown = hints.len() + usize::from(hints.is_empty() || is_yes_or_no);
         error.hints.splice(..0, hints);
 
         for hint in error.hints.iter().take(shown).filter(|_| index == 0) {

@@ -24,6 +24,8 @@ pub(super) fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<P
     let naming = Naming {
         file: args.file.as_ref().map(|file| existing_path(args, git, file)).transpose()?,
         declaration: args.environment.clone().map(Declaration::Environment),
+        // Only a command that does nothing but save its answer, because `--force` has other uses.
+        is_exclusive: args.force && args.selection.is_git() && !args.drop_blocked,
         values_paths: parse_values_paths(&args.values_path)?,
         ..Naming::default()
     };

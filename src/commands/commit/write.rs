@@ -9,8 +9,8 @@ use crate::core::model::suggestion::Hint;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::commit_message::{EditSummary, prefixed};
 use crate::render::term::text::{plural, shell_quote};
+use crate::repository::Repository;
 use crate::repository::files::Edits;
-use crate::repository::{Repository, Undone};
 use crate::workflows::renderers::interrupted;
 
 /// The file in the git directory that has the message for the edits of `--no-commit`.
@@ -100,8 +100,8 @@ impl Chooser<'_> {
             if commits > 0 && item.placement.original_files.iter().any(is_outdated) {
                 let planner = planner.allowing_followers(!item.placement.also_changes().is_empty());
                 let mut planner = planner.sharing(item.sharers.clone(), self.args.allow_shared);
-                if item.placement.assumed.is_some() {
-                    planner = planner.undoing(Undone { source: item.placement.assumed.clone(), ..Undone::default() });
+                if let Some(undone) = &item.placement.undone {
+                    planner = planner.undoing(undone.clone());
                 }
                 let placement = planner.place(session, &item.recommendation, signals).await?;
                 item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;

@@ -322,15 +322,6 @@ pub(crate) fn full_if_ambiguous(branch: &str) -> String {
     if branch.starts_with(['+', '-']) { format!("refs/heads/{branch}") } else { branch.to_owned() }
 }
 
-/// The value of `-f` for kubectl and Helm, which read it as a line of CSV.
-pub(crate) fn file_list_word(path: &str) -> String {
-    if path.contains([',', '"']) {
-        shell_quote(&format!("\"{}\"", path.replace('"', "\"\"")))
-    } else {
-        shell_quote(path)
-    }
-}
-
 /// `a, b and c`.
 pub(crate) fn join_with_and(parts: &[String]) -> String {
     match parts {

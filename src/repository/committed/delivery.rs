@@ -6,13 +6,15 @@ use std::time::Duration;
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::repository::deploy::{DeployMethod, health_check};
-use crate::repository::edit::order::is_unsynced;
 use crate::repository::identify::Scope;
+use crate::repository::images::OtherImage;
 use crate::repository::json::{self, string};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Delivery {
     pub method: DeployMethod,
+    /// Set if kubectl or Helm would deploy another image than the one that runs.
+    pub other_image: Option<OtherImage>,
     /// How long a health check may delay the deploy.
     pub health_check: Option<Duration>,
 }
@@ -25,13 +27,12 @@ impl CommitFiles {
 
         let inputs = source.resolved.builds().map(|build| self.catalog.inputs(build)).collect::<Vec<_>>();
         let own = changed.iter().filter(|file| inputs.iter().any(|inputs| inputs.files.contains(*file)));
-        let are_unsynced = own.map(|file| is_unsynced(scope, file)).collect::<Vec<_>>();
-        let needs_only_apply =
-            !are_unsynced.is_empty() && !are_unsynced.contains(&false) && !query.live.owners.is_empty();
+        let method = DeployMethod::of(scope, own);
 
-        let method =
-            if needs_only_apply { DeployMethod::of_owner(scope) } else { DeployMethod::of(scope, &rendition.leaf) };
-        Delivery { method, health_check: health_check(scope, changed) }
+        let is_deployed_by_command = method == DeployMethod::Unknown && source.resolved.parents.is_empty();
+        let rendered = source.rendered.as_ref().filter(|_| is_deployed_by_command);
+        let other_image = rendered.and_then(|rendered| OtherImage::find(rendered, &query.live.workload));
+        Delivery { method, other_image, health_check: health_check(scope, changed) }
     }
 }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use super::{CommitFiles, Rendition, SourceQuery};
 use crate::core::model::resources::ContainerResources;
-use crate::repository::consumers::Consumers;
 use crate::repository::doubt::{Doubts, plugin_note};
 use crate::repository::edit::doubts::{Change, about_change, about_rendering, without_neighbors};
 use crate::repository::files::{Edits, Snapshot};
@@ -50,7 +49,7 @@ impl CommitFiles {
         let files = without_neighbors(scope, &head.leaf, &before.with_resources);
 
         let change = Change { values: &head.values, output: &head.output, files: &files, replaced: &replaced };
-        about_change(scope, &change, self.consumers.get_or_init(|| Consumers::read(&self.catalog)))
+        about_change(scope, &change)
     }
 
     /// The parts of a source that kapr has not read or run.

@@ -32,6 +32,12 @@ impl CommitFiles {
         Some(if manifests.is_empty() { inputs } else { manifests })
     }
 
+    /// The namespaces that the workload's own is declared to follow.
+    pub(crate) fn leaders(&self, query: &SourceQuery) -> BTreeSet<String> {
+        let config = query.options.naming.config(self.snapshot()).unwrap_or_default();
+        config.leaders(&query.workload.namespace, &query.live).flatten().map(str::to_owned).collect()
+    }
+
     /// A release whose values come from `--set` has no source, but a deploy of its chart may still reach it.
     pub(crate) fn has_chart_of(&self, query: &SourceQuery) -> bool {
         query.live.release_name().is_some() && !self.subject(query).local_charts().is_empty()

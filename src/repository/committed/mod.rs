@@ -26,14 +26,13 @@ mod template;
 pub(super) mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use serde_json::Value;
 
 use self::chart_values::{UnrenderedChart, is_about_resources};
 pub(crate) use self::delivery::Delivery;
 pub(crate) use self::doubts::Before;
-use super::consumers::Consumers;
 use super::discovery::catalog::Catalog;
 use super::discovery::owner::application_sources;
 use super::discovery::pipeline::{Pipeline, narrow};
@@ -63,8 +62,6 @@ use crate::repository::identify::{Source, follow, identify, select_among};
 #[derive(Debug)]
 pub(crate) struct CommitFiles {
     catalog: Catalog,
-    /// Read when a branch changes a source.
-    consumers: OnceLock<Consumers>,
 }
 
 /// A live workload, and where the user has said that its source is.
@@ -136,7 +133,7 @@ fn container_values(workload: &Value) -> ContainerResources {
 impl CommitFiles {
     /// `remotes`: the URLs of the git remotes.
     pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        Self { catalog: Catalog::new(files, renderer, remotes), consumers: OnceLock::new() }
+        Self { catalog: Catalog::new(files, renderer, remotes) }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {

@@ -5,7 +5,7 @@
 //! verified.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
@@ -17,7 +17,6 @@ use super::renames::{self, Rename};
 use crate::core::model::workload::WorkloadKind;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
-use crate::repository::consumers::stages::stages;
 use crate::repository::edit::addressees::AddressedFiles;
 use crate::repository::edit::changes::RandomFields;
 use crate::repository::edit::documents::ParsedFiles;
@@ -29,6 +28,8 @@ use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::memo::Memo;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Inputs, values_variants};
 use crate::repository::render::{Renderer, objects};
+use crate::repository::script_outputs::ScriptOutputs;
+use crate::repository::stages::stages;
 
 /// The longest chain of app-of-apps charts that is followed.
 const MAX_HOPS: usize = 3;
@@ -69,7 +70,7 @@ pub(crate) struct Catalog {
     pub random_fields: RandomFields,
     pub parsed_files: ParsedFiles,
     pub addressed_files: AddressedFiles,
-    pub named_by_scripts: Memo<String, bool>,
+    script_outputs: OnceLock<ScriptOutputs>,
     layouts: Memo<String, Layout>,
     pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
@@ -82,6 +83,8 @@ pub(crate) struct Catalog {
     /// The kustomization files that another one includes.
     bases: BTreeSet<String>,
     pub owners: Vec<DeclaredOwner>,
+    /// The `ApplicationSet`s whose Applications are missing from `owners`, each with its file.
+    pub unexpanded_sets: Vec<(String, Value)>,
     pub helmfiles: Helmfiles,
     /// The builds of the app-of-apps charts that no declared owner deploys.
     pub app_of_apps_builds: Vec<Build>,
@@ -100,7 +103,7 @@ impl Catalog {
             random_fields: RandomFields::default(),
             parsed_files: ParsedFiles::default(),
             addressed_files: AddressedFiles::default(),
-            named_by_scripts: Memo::default(),
+            script_outputs: OnceLock::new(),
             layouts: Memo::default(),
             source_resolver,
             definitions,
@@ -109,6 +112,7 @@ impl Catalog {
             readers,
             bases,
             owners,
+            unexpanded_sets: Vec::new(),
             helmfiles,
             unrendered,
             app_of_apps_builds: Vec::new(),
@@ -139,6 +143,7 @@ impl Catalog {
         catalog.drop_rival_manifests();
         catalog.add_owners(&owner_manifests, &app_of_apps_charts);
         catalog.add_forks();
+        catalog.add_unexpanded_sets(&owner_manifests);
         catalog
     }
 
@@ -173,6 +178,14 @@ impl Catalog {
                 self.expand(&Pipeline::of(build.clone()), &build, &[], &BTreeSet::new());
                 self.app_of_apps_builds.push(build);
             }
+        }
+    }
+
+    fn add_unexpanded_sets(&mut self, manifests: &[String]) {
+        for file in manifests {
+            let mut sets = objects(Snapshot::unedited(&self.files).documents(file));
+            sets.retain(|set| is_application_set(set) && (patches_sources(set) || expand(&self.files, set).is_empty()));
+            self.unexpanded_sets.extend(sets.into_iter().map(|set| (file.clone(), set)));
         }
     }
 
@@ -262,15 +275,8 @@ impl Catalog {
         other.root != ours.root && self.is_parked(other) && target(other).is_some_and(|same| Some(same) == target(ours))
     }
 
-    /// Whether a file declares Applications or Flux Kustomizations, and all of them are in `owners`.
-    pub(crate) fn declares_known_owners(&self, file: &str) -> bool {
-        let Some(text) = self.files.text(file).filter(|text| declares_owner(text)) else { return false };
-        let is_known = |object: &Value| match OwnerKind::of(object) {
-            Some(kind) => kind != OwnerKind::HelmRelease,
-            None => !is_application_set(object) || !expand(&self.files, object).is_empty() && !patches_sources(object),
-        };
-        let objects = objects(json_documents(text));
-        !objects.is_empty() && objects.iter().all(is_known)
+    pub(crate) fn script_outputs(&self) -> &ScriptOutputs {
+        self.script_outputs.get_or_init(|| ScriptOutputs::read(&self.files))
     }
 
     pub(crate) fn inputs(&self, build: &Build) -> Arc<Inputs> {

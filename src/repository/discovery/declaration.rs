@@ -3,9 +3,9 @@
 use super::owner::application_sources;
 use super::subject::Subject;
 use crate::repository::Naming;
-use crate::repository::consumers::stages::stages;
 use crate::repository::files::{Snapshot, base_name, join};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::stages::stages;
 
 /// The words in a path that mark a layer of values as meant for several environments.
 const SHARED_WORDS: [&str; 5] = ["common", "base", "default", "shared", "global"];

@@ -11,10 +11,10 @@ static COMPILED: LazyLock<Memo<String, Glob>> = LazyLock::new(Memo::default);
 
 /// An invalid pattern matches nothing, as in both controllers.
 #[derive(Clone, Debug)]
-pub(super) struct Glob(Option<Arc<Regex>>);
+pub(crate) struct Glob(Option<Arc<Regex>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wildcards {
+pub(crate) enum Wildcards {
     /// `/` is a character like any other, so `**/` needs at least one directory.
     CrossDirectories,
     /// Only `**` matches `/`, and `**/` also matches no directory.
@@ -22,12 +22,12 @@ pub(super) enum Wildcards {
 }
 
 impl Glob {
-    pub(super) fn new(pattern: &str, wildcards: Wildcards) -> Self {
+    pub(crate) fn new(pattern: &str, wildcards: Wildcards) -> Self {
         let Some(expression) = translate(pattern, wildcards) else { return Self(None) };
         COMPILED.get_or_compute(expression.clone(), || Self(Regex::new(&expression).ok().map(Arc::new)))
     }
 
-    pub(super) fn matches(&self, path: &str) -> bool {
+    pub(crate) fn matches(&self, path: &str) -> bool {
         self.0.as_ref().is_some_and(|regex| regex.is_match(path))
     }
 }

@@ -9,7 +9,7 @@ pub(crate) mod chain;
 pub(crate) mod declaration;
 mod deployers;
 mod flux_artifact;
-mod glob;
+pub(super) mod glob;
 pub(crate) mod helmfile;
 pub(crate) mod history;
 pub(crate) mod owner;

@@ -137,7 +137,7 @@ impl ParentStage {
 }
 
 fn object_key(object: &Value) -> [&str; 3] {
-    [json::string(&object["kind"]), json::namespace(object).unwrap_or_default(), json::name(object)]
+    [json::string(&object["kind"]), json::written_namespace(object).unwrap_or_default(), json::name(object)]
 }
 
 impl ResolvedPipeline {

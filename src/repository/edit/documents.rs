@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde_json::Value;
 
 use super::locations::{EditLocation, Preference};
-use super::order::has_other_purpose;
 use crate::manifest::path::{Segment, Shape, json_documents};
 use crate::repository::discovery::catalog::{Catalog, may_become};
 use crate::repository::files::Snapshot;
@@ -65,9 +64,9 @@ impl SourceDocument {
         self.names(object) || !self.inline_target.as_deref().is_some_and(is_literal)
     }
 
-    /// Whether this is a patch of `object` that should not get its resources.
-    pub(super) fn is_for_other_fields(&self, object: &Value) -> bool {
-        self.value.is_object() && self.is_patch && has_other_purpose(self, object)
+    /// Whether this is a patch without resources, which should not get any.
+    pub(super) fn is_for_other_fields(&self) -> bool {
+        self.is_patch && !self.value.to_string().to_lowercase().contains("resources")
     }
 }
 

@@ -7,7 +7,6 @@ use super::risks::Risks;
 use super::unread;
 use super::verify::Verifier;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::repository::consumers::Consumers;
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot};
@@ -69,7 +68,7 @@ pub(crate) fn without_neighbors(
 }
 
 /// What `commit` would say about the change. `before` has its files as they were.
-pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>, consumers: &Consumers) -> Doubts {
+pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>) -> Doubts {
     let Change { values, output, files, replaced } = *change;
     // With this, the checks record what they would otherwise refuse.
     let options = PlacementOptions { allow_shared: true, ..PlacementOptions::default() };
@@ -78,7 +77,7 @@ pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>, consumers: &Co
 
     let mut risks = Risks { doubts: about_source(scope, values, &options, output, replaced), ..Risks::default() };
     for file in files {
-        if let Err(PlacementError::Generated { file, generator }) = risks.check_generated(&verifier, consumers, file) {
+        if let Err(PlacementError::Generated { file, generator }) = risks.check_generated(&verifier, file) {
             let script = generator.unwrap_or_else(|| "its generator".to_owned());
             risks.doubts.add(Doubt::MayBeOverwritten { file, script });
         }
@@ -86,12 +85,11 @@ pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>, consumers: &Co
 
     let edited = files.iter().map(String::as_str).collect();
     let trial = TrialEdit::new(verifier.scope, &after, &edited);
-    let _ = risks.check_other_environments(&verifier, consumers, &trial);
-    let _ = risks.check_consumers(&verifier, consumers, &trial);
+    let _ = risks.check_other_environments(&verifier, &trial, false);
 
     let about_release = files.last().and_then(|file| doubt_about_replaced_values(scope, &after, file, None));
     let unread = unread::inputs(scope, &after);
-    risks.all_doubts().with(about_release).with(unread::doubt(scope, values, &unread, replaced))
+    risks.doubts.with(about_release).with(unread::doubt(scope, values, &unread, replaced))
 }
 
 /// Whether a container has resources in the cluster, and none in the source.

@@ -302,7 +302,7 @@ impl ProbedChart {
             let object = output.objects.iter().position(|object| {
                 object["kind"] == link.object["kind"]
                     && json::name(object) == json::name(link.object)
-                    && json::namespace(object) == json::namespace(link.object)
+                    && json::written_namespace(object) == json::written_namespace(link.object)
             })?;
             links.entry(link.values_path).or_default().push(Field { object, path: link.path.into() });
         }

@@ -1,4 +1,4 @@
-//! The marks of a generated file, which the next build would overwrite. `consumers/` finds what scripts write.
+//! The marks of a generated file, which the next build would overwrite. `script_outputs/` finds what scripts write.
 
 use crate::repository::files::{Snapshot, child, folder};
 

@@ -160,7 +160,7 @@ impl Layers<'_> {
                 if document.may_define(owner) {
                     self.add_parameters(document, &prefix[..prefix.len() - 1]);
                     self.add_in(document, prefix);
-                    if document.is_for_other_fields(owner) {
+                    if document.is_for_other_fields() {
                         self.demote_last_unless_set();
                     }
                 }

@@ -26,7 +26,7 @@ pub(crate) enum Preference {
     Owner,
     /// A file that another environment reads.
     Shared,
-    /// A lower layer of values, which other environments are likely to read, or a patch with another purpose.
+    /// A lower layer of values, which other environments are likely to read, or a patch without resources.
     LastResort,
 }
 
@@ -133,7 +133,7 @@ fn in_documents(documents: &[SourceDocument], workload: &Value, container: &str)
         for (path, node) in listed.chain(appended).filter(is_container) {
             let preference = if !node["resources"].is_null() {
                 Preference::Existing
-            } else if document.is_for_other_fields(workload) {
+            } else if document.is_for_other_fields() {
                 Preference::LastResort
             } else {
                 Preference::Nearby

@@ -1,17 +1,17 @@
 //! The order in which locations are tried: where a person would look for the value, and where a merge deploys it.
 //!
-//! Say that an overlay has the patches `replicas.yaml` and `web-patch.yaml`. Either could take the values and render
-//! the same result, and kapr picks `web-patch.yaml`.
+//! An overlay's first resources go into a patch of their own. A promotion may copy its other patches from another
+//! environment, which would overwrite them.
 //!
 //! If several files could take the values, kapr tries them in this order:
 //!
 //! 1. A file that sets the value today, and that no other environment reads.
 //! 2. A file that has other resources of the container.
-//! 3. The workload's manifest, its general patch, or the last values file.
+//! 3. The workload's manifest, or the last values file.
 //! 4. A new patch, section or last values file, and then a new entry in the patches of the owner.
 //! 5. A file that another environment reads, even if it overrides the value today. Once its override is reverted, it would
 //!    get the value of this one.
-//! 6. A lower layer of values, or a patch with another purpose, such as `replicas.yaml`.
+//! 6. A lower layer of values, or a patch without resources.
 //! 7. The owner's own file, if nothing in the repository syncs it.
 //!
 //! A lower layer of Helm values comes first only if the repository declares the owner. It does not if it looks like a
@@ -19,25 +19,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
-use super::documents::SourceDocument;
 use super::locations::{EditLocation, Preference};
 use crate::core::model::resources::Resources;
 use crate::manifest::gotmpl;
-use crate::manifest::path::{Segment, Shape, dotted, value_at};
-use crate::repository::consumers::stages::{stages, words};
+use crate::manifest::path::{Shape, value_at};
 use crate::repository::discovery::declaration::looks_shared;
-use crate::repository::files::{Snapshot, base_name, folder};
+use crate::repository::files::Snapshot;
 use crate::repository::identify::Scope;
-use crate::repository::json::{self, items, leaves, string};
+use crate::repository::json;
 use crate::repository::live::{GitOpsOwner, OwnerKind};
 use crate::repository::readers::Readers;
 use crate::repository::render::build::Build;
-
-/// The words in the name of a patch that say nothing about its purpose.
-const GENERAL_WORDS: &str = "patch patches patched overlay override overrides custom merge strategic json values \
-    deploy sts ds helm release hr app yaml yml";
 
 /// The fields are in the order of their weight.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -119,37 +111,4 @@ pub(crate) fn is_unsynced(scope: Scope<'_>, file: &str) -> bool {
         && catalog.inputs(&stage.build).files.contains(file)
         && !catalog.owners.iter().any(|owner| owner.leaf_reads(file))
         && live.and_then(GitOpsOwner::owner_of).is_none()
-}
-
-/// Whether a patch of `object` has another purpose than resources, such as `replicas.yaml`. It has not if it already has
-/// resources, or is the object's general patch: a file whose name says no more than what it patches and where, or an
-/// inline patch of several fields.
-pub(super) fn has_other_purpose(patch: &SourceDocument, object: &Value) -> bool {
-    if patch.value.to_string().to_lowercase().contains("resources") {
-        return false;
-    }
-    let is_inline = patch.path.iter().filter(|segment| matches!(segment, Segment::Document(_))).count() > 1;
-    if is_inline {
-        return patched_fields(&patch.value).len() < 2;
-    }
-    let known =
-        [GENERAL_WORDS, json::name(object), json::name(&patch.value), string(&object["kind"]), folder(&patch.file)];
-    let known = known.into_iter().flat_map(words).collect::<Vec<_>>();
-    let is_general = |word: &String| {
-        let singular = word.strip_suffix('s').unwrap_or(word);
-        known.iter().any(|known| known == word || known == singular) || stages(word).next().is_some()
-    };
-    !words(base_name(&patch.file)).iter().all(is_general)
-}
-
-/// The names of the fields that a patch sets in a workload, its pod template, its containers or its Helm values.
-fn patched_fields(patch: &Value) -> Vec<String> {
-    const ENCLOSING: [&str; 7] = ["spec", "jobtemplate", "template", "containers", "initcontainers", "values", "name"];
-    let pointers = items(patch).iter().map(|operation| string(&operation["path"]).to_owned());
-    let paths = leaves(&patch["spec"]).into_keys().map(|path| dotted(&path));
-    let field = |path: String| words(&path).into_iter().find(|word| !ENCLOSING.contains(&word.as_str()));
-    let mut fields = pointers.chain(paths).filter_map(field).collect::<Vec<_>>();
-    fields.sort();
-    fields.dedup();
-    fields
 }

@@ -137,7 +137,8 @@ impl<'a> PatchingOwner<'a> {
             [name].into_iter().chain(original).map(|name| json!({"kind": kind, "name": name})).collect::<Vec<_>>();
         // Only a namesake in another namespace makes this necessary.
         targets.extend(
-            json::namespace(object).map(|namespace| json!({"kind": kind, "name": name, "namespace": namespace})),
+            json::written_namespace(object)
+                .map(|namespace| json!({"kind": kind, "name": name, "namespace": namespace})),
         );
         targets
     }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::documents::SourceDocument;
 use super::locations::{EditLocation, Preference};
-use super::order::has_other_purpose;
 use super::owner_entries::Added;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::manifest::kustomization::{self, Kustomization, PatchEntry, PatchSource};
@@ -125,8 +124,9 @@ impl<'a> Overlay<'a> {
             let mut manifests = documents.iter().rev().map(|document| &document.value);
             let original =
                 manifests.find(|manifest| manifest["kind"] == *kind && may_become(json::name(manifest), name));
-            let original = original.map(|manifest| (json::name(manifest), json::namespace(manifest)));
-            let identities = original.into_iter().chain([(name, None), (name, json::namespace(object))]).collect();
+            let original = original.map(|manifest| (json::name(manifest), json::written_namespace(manifest)));
+            let identities =
+                original.into_iter().chain([(name, None), (name, json::written_namespace(object))]).collect();
             let includes_it = inputs.has_unlisted_objects || definitions.iter().any(|one| inputs.files.contains(*one));
             includes_it.then_some(Self {
                 scope,
@@ -224,7 +224,7 @@ pub(super) fn for_container(
             if json::containers(&document.value).all(|(_, entry)| entry["name"] != container) {
                 let addition = Some(if document.value.is_array() { Addition::Operations } else { Addition::Container });
                 let preference =
-                    if has_other_purpose(&document, workload) { Preference::LastResort } else { Preference::Nearby };
+                    if document.is_for_other_fields() { Preference::LastResort } else { Preference::Nearby };
                 locations.push(EditLocation { addition, ..document.location(&[], Shape::Container, preference) });
             }
         }

@@ -316,7 +316,7 @@ fn containers(output: &Output) -> BTreeMap<ContainerId<'_>, Container<'_>> {
         for (path, container) in json::containers(workload) {
             let id = ContainerId {
                 kind: string(&workload["kind"]),
-                namespace: json::namespace(workload),
+                namespace: json::written_namespace(workload),
                 workload: json::name(workload),
                 name: string(&container["name"]),
             };

@@ -13,12 +13,9 @@ use crate::repository::readers::trial::{Affected, TrialEdit};
 
 use crate::core::model::suggestion::Hint;
 
-use crate::repository::consumers::{Consumer, Consumers, EditReach, Usage};
 use crate::repository::doubt::{Doubt, Doubts};
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot};
-
-use crate::repository::render::build::Build;
 
 /// The doubts about an edit that do not refuse it. See the fields of `Placement`.
 #[derive(Clone, Default)]
@@ -28,19 +25,11 @@ pub(super) struct Risks {
     pub side_effects: BTreeSet<Hint>,
     pub followers: BTreeSet<String>,
     pub doubts: Doubts,
-    pub unknown_consumers: BTreeSet<Consumer>,
     /// The edited files that a script may overwrite.
     pub doubted_files: BTreeSet<String>,
 }
 
 impl Risks {
-    /// With the consumers that may write or deploy an edited file.
-    pub(super) fn all_doubts(&self) -> Doubts {
-        let risky = self.unknown_consumers.iter().filter(|consumer| consumer.usage > Usage::Reads);
-        let risky = risky.cloned().collect::<Vec<_>>();
-        self.doubts.clone().with((!risky.is_empty()).then_some(Doubt::UnknownConsumers(risky)))
-    }
-
     /// The number of other environments and workloads that change.
     pub(super) fn others(&self) -> usize {
         self.shared_with.len() + self.side_effects.len()
@@ -67,15 +56,11 @@ impl Risks {
 
     /// `--allow-shared` accepts a file that a script appears to write, but not one that is marked as generated. If the live
     /// owner names the source, an output path with a variable is only a doubt.
-    pub(super) fn check_generated(
-        &mut self,
-        verifier: &Verifier<'_>,
-        consumers: &Consumers,
-        file: &str,
-    ) -> Result<(), PlacementError> {
-        let Verifier { scope: Scope { snapshot, .. }, options, .. } = *verifier;
-        let literal = consumers.outputs.generator_of(file);
-        let script = literal.clone().or_else(|| consumers.outputs.possible_generator_of(snapshot, file));
+    pub(super) fn check_generated(&mut self, verifier: &Verifier<'_>, file: &str) -> Result<(), PlacementError> {
+        let Verifier { scope: Scope { subject, snapshot, .. }, options, .. } = *verifier;
+        let outputs = subject.catalog.script_outputs();
+        let literal = outputs.generator_of(file);
+        let script = literal.clone().or_else(|| outputs.possible_generator_of(snapshot, file));
         let is_written = if verifier.scope.source.is_named_by_owner { literal.is_some() } else { script.is_some() };
         let tool = marked_generator(snapshot, file);
         if is_marked(snapshot, file) || is_written && !options.allow_shared {
@@ -103,84 +88,46 @@ impl Risks {
         self.doubts.check(scope.source.basis, scope.subject.workload, file)
     }
 
-    /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment. One that
-    /// cannot be rendered is assumed to change with its inputs.
+    /// Refuses an edit that changes another environment, or else records that environment. One that cannot be rendered is
+    /// assumed to change with its inputs.
     pub(super) fn check_other_environments(
         &mut self,
-        verifier: &Verifier<'_>,
-        consumers: &Consumers,
+        &Verifier { scope, options, .. }: &Verifier<'_>,
         trial: &TrialEdit<'_>,
+        is_decrease: bool,
     ) -> Result<(), PlacementError> {
-        let Scope { subject, source, .. } = verifier.scope;
-        let id = source.resolved.leaf.helmfile();
-        let own = subject.catalog.helmfiles.releases.iter().find(|release| id.is_some_and(|id| release.is(id)));
-        if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
-            self.doubts.add(Doubt::UnknownHelmfileTarget { field, root: release.environment.root.clone() });
-        }
-        let mut affected = trial.affected(verifier.options.allow_shared);
+        let mut affected = trial.affected(options.allow_shared);
         affected.sort_by_key(|other| other.unrendered_reason.is_some());
-        for Affected { file, name: label, unrendered_reason, relation, workloads } in affected {
-            let doubt = match &relation {
-                Relation::Same | Relation::CoOwner | Relation::Other => None,
-                Relation::UnusedDefault(root) if consumers.deploys_default_environment(root) => None,
-                Relation::UnusedDefault(_) | Relation::Unused => {
-                    Some(Doubt::UnusedEnvironmentChanges { environment: label.clone() })
+        for Affected { file, name: label, unrendered_reason, relation, is_lowered, workloads } in affected {
+            let is_refused = match relation {
+                Relation::Same | Relation::CoOwner | Relation::Other => !options.allow_shared,
+                Relation::Observed => (is_decrease || is_lowered) && !options.may_lower_others(),
+                Relation::Unused => {
+                    self.doubts.add(Doubt::UnusedEnvironmentChanges { environment: label });
+                    continue;
                 }
-                Relation::Possible => Some(Doubt::MayReadFile { release: label.clone(), file: file.clone() }),
+                Relation::Possible => {
+                    self.doubts.add(Doubt::MayReadFile { reader: label, file });
+                    continue;
+                }
             };
-            if let Some(doubt) = doubt {
-                self.doubts.add(doubt);
-                continue;
-            }
 
             let other = match &unrendered_reason {
                 Some(reason) => format!("an input of {label}, which cannot be rendered: {reason}"),
                 None => label.clone(),
             };
-            if !verifier.options.allow_shared {
-                return Err(PlacementError::Shared { file, other });
+            if is_refused {
+                return Err(PlacementError::Shared { file, other, is_observed: relation == Relation::Observed });
             }
             if unrendered_reason.is_some() {
                 self.doubts.add(Doubt::EnvironmentNotRendered { environment: label });
             }
             // The name of an environment stands for its copy of this workload.
-            let own = &subject.workload;
+            let own = &scope.subject.workload;
             if workloads.iter().all(|name| *name == format!("{} {}", own.kind.name(), own.name)) {
                 self.shared_with.insert(other);
             } else {
                 self.shared_with.extend(workloads.iter().map(|name| format!("{name} of {other}")));
-            }
-        }
-        Ok(())
-    }
-
-    /// Refuses a file that something appears to write, or to deploy elsewhere, and records its other consumers.
-    pub(super) fn check_consumers(
-        &mut self,
-        verifier: &Verifier<'_>,
-        consumers: &Consumers,
-        trial: &TrialEdit<'_>,
-    ) -> Result<(), PlacementError> {
-        let Verifier { scope, options, .. } = *verifier;
-        let differs = |build: &Build| match trial.build_differs(build) {
-            Ok(true) => EditReach::Changed,
-            Ok(false) => EditReach::Unchanged,
-            Err(_) => EditReach::Unknown,
-        };
-        for file in trial.edited {
-            let mut found = consumers.of(scope, file, &differs);
-            found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));
-            for consumer in found {
-                if consumer.usage > Usage::MayWrite && !options.allow_shared {
-                    return Err(PlacementError::Consumed { file: (*file).to_owned(), consumer });
-                }
-                if consumer.usage == Usage::DeploysElsewhere {
-                    self.shared_with.insert(format!("what {consumer} deploys"));
-                }
-                if matches!(consumer.usage, Usage::MayWrite | Usage::Downloads | Usage::Writes) {
-                    self.doubted_files.insert((*file).to_owned());
-                }
-                self.unknown_consumers.insert(consumer);
             }
         }
         Ok(())

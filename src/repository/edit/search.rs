@@ -16,33 +16,34 @@ use super::{candidates, doubts};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::suggestion::Hint;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::record::standing::lowered;
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::{Shape, dotted};
 use crate::repository::committed::settings::mentions_resources;
-use crate::repository::consumers::{Consumer, Consumers};
 use crate::repository::deploy::{DeployMethod, health_check};
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
 use crate::repository::discovery::values_from::ValuesReference;
 use crate::repository::doubt::Doubts;
 use crate::repository::error::{PlacementError, SharedBlock};
 use crate::repository::files::{Edits, Snapshot};
-use crate::repository::identify::Scope;
 use crate::repository::identify::unknown::Candidate;
+use crate::repository::identify::{Scope, names_namespace};
 use crate::repository::ignore_rule::IgnoreRule;
 use crate::repository::live::{LiveSource, OwnerKind};
-use crate::repository::readers::co_owners;
 use crate::repository::readers::trial::TrialEdit;
+use crate::repository::readers::{co_owners, variables};
 use crate::repository::render::build::Build;
-use crate::repository::{Answer, CONFIG_FILE, NamedBy, PlacementOptions, SourceQuestion, json};
+use crate::repository::{Answer, CONFIG_FILE, NamedBy, PlacementOptions, SourceQuestion, Undone, json};
 
 /// The new contents of files, and their effect.
 #[derive(Clone, PartialEq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about an edit")]
 pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
     pub original_files: Edits,
-    /// Those of `original_files` that a Helm command or an owner passes to the chart.
-    pub values_files: Vec<String>,
+    /// Those of `original_files` that Helm reads.
+    pub helm_inputs: Vec<String>,
     /// The files that the source was rendered from. The verification is valid only if they have no uncommitted changes.
     pub inputs: Arc<BTreeSet<String>>,
     /// What the source gives the desired containers without the edit.
@@ -56,16 +57,20 @@ pub struct Placement {
     pub path_behind_plugin: Option<String>,
     /// Names each input of the source that kapr cannot read, and an entry of `.kapr.yaml` that it cannot use.
     pub unread: Vec<String>,
-    /// The candidate that an undo has taken for the source.
-    pub(crate) assumed: Option<Pipeline>,
+    /// Set for an undo, with the candidate that it has taken for the source.
+    pub(crate) undone: Option<Undone>,
     /// All or part of the chart was not rendered.
     pub is_unrendered: bool,
-    /// Other environments and workloads that change too, which `--allow-shared` permits.
+    /// Other environments and workloads that change too, which an increase, an undo or `--allow-shared` permits.
     pub shared_with: BTreeSet<Hint>,
     /// What follows the values in the workload itself, so that a merge replaces its pods.
     pub followers: BTreeSet<String>,
-    /// What refers to an edited file and was not rendered.
-    pub unknown_consumers: BTreeSet<Consumer>,
+    /// Set if only the user knows whether other environments deploy the source. The edit must wait for the answer.
+    pub(crate) question: Option<SourceQuestion>,
+    /// It lowers a value of the workload.
+    pub(in crate::repository) is_decrease: bool,
+    /// The source is a manifest that does not say which namespace it is for.
+    pub(crate) lacks_namespace: bool,
     /// The edited files that declare the Application, and that nothing syncs.
     pub unsynced: BTreeSet<String>,
     /// The chart has a values schema that was not checked for this edit.
@@ -82,8 +87,8 @@ pub struct Placement {
 #[derive(Clone)]
 struct Search<'a> {
     verifier: &'a Verifier<'a>,
-    consumers: &'a Consumers,
     desired: &'a ContainerResources,
+    is_decrease: bool,
     /// The edits planned for earlier workloads, and those accepted so far for this one.
     edits: Edits,
     /// The resources with `edits` applied.
@@ -98,7 +103,6 @@ pub(crate) fn place(
     desired: &ContainerResources,
     options: &PlacementOptions,
     forecast: Option<&EditForecast>,
-    consumers: &Consumers,
 ) -> Result<Placement, PlacementError> {
     let mut verifier = Verifier { forecast, ..Verifier::new(scope, options) };
     let leaf = narrow(subject.catalog, &source.resolved.leaf, &subject.definitions());
@@ -133,7 +137,8 @@ pub(crate) fn place(
     let twins = source.twins.iter().filter(|twin| twin.root.helmfile().is_some() && !changes.is_empty());
     let mut risks = Risks { doubts, shared_with: twins.map(Pipeline::label).collect(), ..Risks::default() };
     risks.check_operated(&verifier, &changes)?;
-    let mut search = Search { verifier: &verifier, consumers, desired, edits, current: current.clone(), risks };
+    let is_decrease = !lowered(desired, [&current]).is_empty();
+    let mut search = Search { verifier: &verifier, desired, is_decrease, edits, current: current.clone(), risks };
     let mut containers = desired.keys().filter(|_| !options.only_reads);
     containers.try_for_each(|container| search.place_container(container))?;
 
@@ -164,13 +169,13 @@ impl Search<'_> {
     /// `leaf`: the build that renders the workload. `current`: what it has without the edit.
     fn into_placement(self, leaf: &Build, current: ContainerResources, changes: Vec<InjectedChange>) -> Placement {
         let scope = self.verifier.scope;
-        let doubts = self.risks.all_doubts();
         let mut files = self.edits;
         files.retain(|file, text| scope.snapshot.edits.get(file) != Some(text));
         let original_files =
             files.keys().filter_map(|file| Some((file.clone(), scope.snapshot.text(file)?.into_owned()))).collect();
-        let mut values_files = if let Build::Helm(helm) = leaf { helm.files.clone() } else { Vec::new() };
-        values_files.retain(|file| files.contains_key(file) && scope.snapshot.files.has(file));
+        let is_helm_input =
+            |file: &&String| matches!(leaf, Build::Helm(_)) && scope.subject.catalog.inputs(leaf).files.contains(*file);
+        let helm_inputs = files.keys().filter(is_helm_input).cloned().collect();
         let builds = scope.source.resolved.parents.iter().map(|stage| &stage.build).chain([leaf]);
         // Git reports the changes in a submodule as those of its directory.
         let in_git = |file: String| scope.snapshot.files.submodule_of(&file).map_or(file.clone(), str::to_owned);
@@ -180,18 +185,16 @@ impl Search<'_> {
         let declaration =
             (scope.source.naming.declaration.is_some() || has_saved_overlay).then(|| CONFIG_FILE.to_owned());
         let unsynced = files.keys().filter(|file| is_unsynced(scope, file)).cloned().collect::<BTreeSet<_>>();
-        // Only the live Application shows that no other repository syncs it.
-        let needs_only_apply =
-            !files.is_empty() && unsynced.len() == files.len() && !scope.subject.live.owners.is_empty();
+        let question = if files.is_empty() { None } else { variables::question(scope) };
         Placement {
             inputs: Arc::new(
                 inputs.chain(scope.subject.override_files(&scope.source.resolved)).chain(declaration).collect(),
             ),
-            deploy: if needs_only_apply { DeployMethod::of_owner(scope) } else { DeployMethod::of(scope, leaf) },
+            deploy: DeployMethod::of(scope, files.keys()),
             health_check: health_check(scope, &files.keys().cloned().collect()),
             files,
             original_files,
-            values_files,
+            helm_inputs,
             ignore_rule: IgnoreRule::of_live(
                 scope.subject.live,
                 &changes.iter().map(|one| (one.container.clone(), one.changed)).collect(),
@@ -199,13 +202,15 @@ impl Search<'_> {
             current,
             changes,
             unread: Vec::new(),
-            assumed: None,
-            doubts,
+            undone: None,
+            doubts: self.risks.doubts,
             path_behind_plugin: scope.subject.path_behind_plugin(leaf),
             is_unrendered: false,
             shared_with: self.risks.shared_with.into_iter().map(Hint::from).chain(self.risks.side_effects).collect(),
             followers: self.risks.followers,
-            unknown_consumers: self.risks.unknown_consumers,
+            question,
+            is_decrease: self.is_decrease,
+            lacks_namespace: matches!(leaf, Build::Manifests(_)) && !names_namespace(scope.source),
             unsynced,
             is_schema_unchecked: false,
             custom_resource: scope.subject.live.operated.as_ref().map(|operated| operated.owner.clone()),
@@ -296,7 +301,7 @@ impl Search<'_> {
                     return Err(refusal);
                 }
                 // This may be the right location, so a failure must not lead to the next one.
-                (Ok(()) | Err(PlacementError::Consumed { .. }), Some(reason)) => {
+                (Ok(()), Some(reason)) => {
                     return Err(incomplete(self, reason));
                 }
                 (Err(error), _) if !needs_patch && error.rank() > refusal.rank() => refusal = error,
@@ -433,12 +438,11 @@ impl Search<'_> {
         let mut risks = self.risks.clone();
         risks.check_followers(self.verifier, location, followers)?;
         for file in location.files() {
-            risks.check_generated(self.verifier, self.consumers, file)?;
+            risks.check_generated(self.verifier, file)?;
         }
         risks.check_against_release(self.verifier, edits, &location.file)?;
         let trial = TrialEdit::new(self.verifier.scope, edits, edited);
-        risks.check_other_environments(self.verifier, self.consumers, &trial)?;
-        risks.check_consumers(self.verifier, self.consumers, &trial)?;
+        risks.check_other_environments(self.verifier, &trial, self.is_decrease)?;
         Ok(risks)
     }
 }

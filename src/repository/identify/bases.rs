@@ -6,11 +6,11 @@ use super::candidates::answer_for_root;
 use super::fit::Fit;
 use super::unknown::{Candidate, Role};
 use crate::repository::committed::settings::mentions_resources;
-use crate::repository::consumers::stages::is_sibling_stage;
 use crate::repository::discovery::pipeline::Pipeline;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{Snapshot, is_kustomization, is_manifest};
 use crate::repository::render::build::Build;
+use crate::repository::stages::is_sibling_stage;
 
 /// The parts of a kustomization that can change the resources of its bases.
 const PATCHING_FIELDS: [&str; 4] = ["patch", "components", "replacements", "transformers"];

@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::deployed::{files_of, rendered_by};
-use super::facts::contradictions;
 use super::release::installed_values;
 use super::{Scope, Source};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -78,14 +77,6 @@ pub(crate) fn had_live_resources(subject: Subject<'_>, source: &Source, desired:
 pub(crate) fn is_only_values_file(subject: Subject<'_>, snapshot: Snapshot<'_>, file: &str) -> bool {
     installed_values(subject, snapshot)
         .is_some_and(|installed| installed.other_layer(&installed.values_of(file)).is_none())
-}
-
-/// Whether the release is known to have these values.
-pub(crate) fn are_installed(subject: Subject<'_>, snapshot: Snapshot<'_>, values: &Value) -> bool {
-    installed_values(subject, snapshot).is_some_and(|installed| {
-        let has_all_keys = json::leaves(values).keys().all(|path| !json::get(installed.config, path).is_null());
-        has_all_keys && contradictions(values, installed.config) == 0
-    })
 }
 
 /// Whether Helm values have another quantity at a path than the installed ones.

@@ -6,6 +6,7 @@ use super::answer::{Answer, NAME};
 use super::fit::Fit;
 use super::unknown::{Candidate, Role, SourceQuestion};
 use crate::core::model::workload::WorkloadRef;
+use crate::repository::Naming;
 use crate::repository::files::{folder, is_yaml};
 
 /// The most answers that are offered.
@@ -19,6 +20,8 @@ pub(crate) struct Offer {
     /// The fields in which it differs from the first workload. `None` if it was not compared.
     pub differences: Option<String>,
     pub is_base: bool,
+    /// See [`SourceQuestion::variable_field`].
+    pub variable_field: Option<&'static str>,
     /// A workload that contradicts it, and fits another candidate.
     pub refuted_by: Option<WorkloadRef>,
     /// The workloads that it serves, each with its expansion. The first workload comes first.
@@ -26,6 +29,10 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
+    pub(crate) fn naming(&self) -> Naming {
+        Naming { is_exclusive: self.variable_field.is_some(), ..self.answer.naming() }
+    }
+
     pub(crate) fn is_pattern(&self) -> bool {
         self.covered.iter().any(|(_, expansion)| *expansion != self.answer)
     }
@@ -47,6 +54,7 @@ pub(crate) fn offers(questions: &[&SourceQuestion]) -> Vec<Offer> {
             Offer {
                 answer,
                 differences: candidate.fit.as_ref().map(Fit::fields),
+                variable_field: first.variable_field,
                 is_base: candidate.role == Role::Base,
                 refuted_by: served.iter().find(|one| one.candidate.is_refuted).map(|one| one.question.workload.clone()),
                 covered: served.into_iter().map(|one| (one.question.workload.clone(), one.expansion)).collect(),
@@ -100,7 +108,9 @@ fn served<'a>(questions: &[&'a SourceQuestion], answer: &Answer, own: &Candidate
     let Some(first) = serve(&questions[0]).filter(|first| first.candidate == own) else { return Vec::new() };
 
     let is_for_each_workload = matches!(answer, Answer::File(_)) && *answer == first.expansion;
-    let mut served = questions.iter().filter_map(serve).collect::<Vec<_>>();
+    let is_same_question =
+        |one: &&&SourceQuestion| one.variable_field.is_some() == first.question.variable_field.is_some();
+    let mut served = questions.iter().filter(is_same_question).filter_map(serve).collect::<Vec<_>>();
     served.retain(|one| {
         let has_same_entry = !is_for_each_workload && one.scope().0 == first.scope().0;
         own.is_refuted || !one.candidate.is_refuted || has_same_entry

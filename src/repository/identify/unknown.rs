@@ -20,6 +20,9 @@ pub struct SourceQuestion {
     /// What `{name}` may stand for.
     pub(super) names: Vec<String>,
     pub(super) release: Option<String>,
+    /// Set if the source is known, and takes this field of its target from a variable. The question is then whether it
+    /// serves only this environment.
+    pub(crate) variable_field: Option<&'static str>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,7 +88,33 @@ impl SourceQuestion {
         candidates.sort_by_key(|one| (one.role, one.fit.is_none(), one.fit.as_ref().map(Fit::distance)));
 
         let release = subject.live.release_key();
-        Self { workload: subject.workload.clone(), candidates, names: names(subject), release }
+        Self { workload: subject.workload.clone(), candidates, names: names(subject), release, variable_field: None }
+    }
+
+    pub(crate) fn of_exclusive_use(
+        subject: Subject<'_>,
+        source: Pipeline,
+        answer: Answer,
+        field: &'static str,
+    ) -> Self {
+        Self { variable_field: Some(field), ..Self::new(subject, vec![Candidate::uncompared(source, Some(answer))]) }
+    }
+
+    pub(crate) fn other_environments(&self) -> String {
+        let sources = self.environments().map(|one| one.pipeline.label()).collect::<Vec<_>>();
+        format!("any other environment that deploys {}", list(&sources))
+    }
+
+    pub(crate) fn environments(&self) -> impl Iterator<Item = &Candidate> {
+        self.candidates.iter().filter(|one| one.role == Role::Environment)
+    }
+
+    /// The environments that no other candidate beats. One that names the workload's namespace beats the rest.
+    pub(crate) fn unrefuted(&self) -> impl Iterator<Item = &Pipeline> {
+        let has_named = self.names_namespace();
+        self.environments()
+            .filter(move |one| !one.is_refuted && one.names_namespace == has_named)
+            .map(|one| &one.pipeline)
     }
 
     pub(crate) fn about(&self, workload: &WorkloadRef) -> Self {
@@ -109,8 +138,7 @@ impl SourceQuestion {
         let is_alone = self.candidates.len() == 1;
         let fits = |one: &&Candidate| !one.is_refuted && !one.fit.as_ref().is_some_and(Fit::is_contradicted);
 
-        let environments = self.candidates.iter().filter(|one| one.role == Role::Environment);
-        let mut likely = environments.filter(|one| is_alone || fits(one));
+        let mut likely = self.environments().filter(|one| is_alone || fits(one));
         likely.next().filter(|_| likely.next().is_none()).map(|one| &one.pipeline)
     }
 
@@ -162,6 +190,10 @@ impl fmt::Display for SourceQuestion {
         }
 
         let Some(only) = candidates.first() else { return Ok(()) };
+        if let Some(field) = self.variable_field {
+            let source = only.pipeline.label();
+            return write!(f, "the {field} of {source} is a variable, so other environments may deploy it too");
+        }
         write!(f, "{} may not be the source of {workload}", only.pipeline.label())?;
         match only.fit.as_ref().map(Fit::fields).filter(|fields| !fields.is_empty()) {
             Some(fields) => write!(f, ": the cluster differs in {fields}"),

@@ -29,8 +29,7 @@ pub(super) fn releases<'a>(Scope { subject, snapshot, source }: Scope<'a>, file:
     }
 
     let readers = releases.into_iter().map(|release| {
-        let root = release.environment.root.clone();
-        let relation = if release.may_be_unused { Relation::UnusedDefault(root) } else { Relation::Other };
+        let relation = if release.may_be_unused { Relation::Unused } else { Relation::Other };
         Reader { name: release.label(), relation, kind: ReaderKind::Helmfile(release) }
     });
     readers.collect()

@@ -1,17 +1,10 @@
-//! The other installed Helm releases that read an edited values file. For example, the charts `web` and `worker` are both
+//! The other installed Helm releases that read an edited file. For example, the charts `web` and `worker` are both
 //! installed with `production.yaml`, and both read `resources`.
 //!
 //! Helm records neither a release's files nor their order, so only its values can tell. If neither a helmfile nor
-//! `.kapr.yaml` names the release's files, kapr decides as follows:
-//!
-//! | the release has | an edit that changes it is |
-//! |---|---|
-//! | all values of the file, or of a recent revision | refused |
-//! | all values of the file, but its own amounts for the edited keys, which may come from a later file | not verified |
-//! | all values of the file and more, but the file is named after our release, which has another chart | not verified |
-//! | all values of the file, but another chart that the repository lacks, in another namespace | not verified |
-//! | all keys of the file, or of a recent revision, but other values, as after `--set` or a later file | not verified |
-//! | some keys of the file, whose recent revisions the clone lacks | not verified |
+//! `.kapr.yaml` names the release's files, it is a reader if it has all keys of the file, or of a recent revision, and no
+//! other file explains it better. Its values may differ, as after `--set` or a later file. If it has only some keys, and
+//! the clone lacks the recent revisions, it is a possible reader.
 //!
 //! A release that lacks a key of each revision was not installed with it, because Helm keeps every key that it is given.
 
@@ -19,19 +12,21 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::trial::{Differs, differ};
 use super::{Reader, ReaderKind, Relation};
+use crate::core::model::workload::WorkloadRef;
 use crate::manifest::path::Segment;
 use crate::repository::config::RepositoryConfig;
-use crate::repository::discovery::helmfile::fits;
+use crate::repository::discovery::helmfile::{Release, fits};
 use crate::repository::discovery::history::DeployHistory;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::Snapshot;
 use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath, string};
-use crate::repository::live::{OtherRelease, ReleaseValues};
+use crate::repository::live::{LiveSource, OtherRelease, ReleaseValues};
+use crate::repository::prefer::prefer;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::site::Sited as _;
+use crate::repository::{Placement, Repository};
 
 /// What a release may have got from a file.
 pub(crate) struct Reading {
@@ -39,55 +34,100 @@ pub(crate) struct Reading {
     given: Value,
     /// The keys of those for which the release has another value.
     overridden: Vec<JsonPath>,
+    /// The revision with the release's keys may be missing from the clone.
+    is_assumed: bool,
 }
 
 impl Reading {
     /// The keys that an edit of `file` changes, and that the release does not override.
-    pub(super) fn changed_keys(
-        &self,
-        installed: &ReleaseValues,
-        after: Snapshot<'_>,
-        file: &str,
-    ) -> BTreeSet<JsonPath> {
+    fn changed_keys(&self, installed: &ReleaseValues, after: Snapshot<'_>, file: &str) -> BTreeSet<JsonPath> {
         // `--set` can change a single item of a list, so this compares the items too.
         let overridden = installed.differing_keys(&expected_keys(&installed.values, &self.given), &self.given);
         let mut changed = json::differences(&Snapshot::unedited(after.files).values(file), &after.values(file));
         changed.retain(|path| !overridden.contains(path));
         changed
     }
+}
 
-    /// Whether the release has all of these keys from elsewhere, perhaps from a later file.
-    pub(super) fn has_own_amounts(&self, installed: &ReleaseValues, keys: &BTreeSet<JsonPath>) -> bool {
-        keys.iter().all(|path| json::get(&self.given, path).is_null() && !json::get(&installed.values, path).is_null())
+impl Repository {
+    /// Those of the `installed` releases that may read a file of the placement.
+    pub(crate) fn possible_readers<'a>(
+        &self,
+        workload: &WorkloadRef,
+        live: &LiveSource,
+        placement: &Placement,
+        installed: &'a [ReleaseValues],
+    ) -> Vec<&'a ReleaseValues> {
+        let subject = self.subject(workload, live);
+        let snapshot = self.snapshot();
+        let resolved = placement.source.as_ref().and_then(|source| source.resolve(&self.catalog, snapshot).ok());
+        let Some(Build::Helm(own)) = resolved.map(|resolved| resolved.leaf) else { return Vec::new() };
+
+        let is_reader = |release: &&ReleaseValues| {
+            placement.helm_inputs.iter().any(|file| route(subject, snapshot, &own, release, file).is_some())
+        };
+        installed.iter().filter(is_reader).collect()
     }
 }
 
-pub(super) fn releases<'a>(Scope { subject, snapshot, .. }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
+/// How another release gets a file of our release.
+enum Route {
+    HelmfileEntry,
+    Chart,
+    Values(Reading),
+}
+
+fn route(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    own: &HelmBuild,
+    release: &ReleaseValues,
+    file: &str,
+) -> Option<Route> {
+    let is_own = release.name == subject.release_name() && release.namespace == subject.release_namespace();
+    if is_own || release.has_owner {
+        return None;
+    }
+
+    let has_our_chart = subject.live.release.as_ref().map(chart_name) == Some(&release.chart);
+    if has_our_chart && has_our_helmfile_entry(subject, snapshot, own, release) {
+        return Some(Route::HelmfileEntry);
+    }
+    if own.files.iter().any(|layer| layer == file) {
+        return reading(subject, snapshot, release, file).map(Route::Values);
+    }
+    let is_of_chart = subject.catalog.inputs(&Build::of_chart(own.chart.clone())).files.contains(file);
+    (has_our_chart && is_of_chart && !is_given_other_files(subject, snapshot, release, file)).then_some(Route::Chart)
+}
+
+pub(super) fn releases<'a>(scope @ Scope { subject, snapshot, source }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
+    let Build::Helm(own) = &source.resolved.leaf else { return Vec::new() };
     let readers = subject.live.other_releases.iter().filter_map(|other| {
         let installed = &other.values;
-        let reading =
-            reading(subject, snapshot, installed, file).filter(|one| !is_of_other_repository(subject, other, one))?;
-
-        let may_be_chance = !installed.equals(&reading.given) && is_named_only_after_us(subject, other, file);
-        let is_likely = reading.overridden.is_empty() && !may_be_chance && !is_stranger(subject, other);
-        let relation = if is_likely { Relation::Other } else { Relation::Possible };
         let name = format!("Helm release {}/{}", installed.namespace, installed.name);
-        Some(Reader { name, relation, kind: ReaderKind::Installed(other, reading) })
+        let kind = match route(subject, snapshot, own, installed, file)? {
+            Route::HelmfileEntry => ReaderKind::Undescribed,
+            Route::Chart => ReaderKind::Installed(other, None),
+            Route::Values(reading) if is_of_other_repository(subject, other, &reading) => return None,
+            Route::Values(reading) if reading.is_assumed => {
+                let kind = ReaderKind::Installed(other, Some(reading));
+                return Some(Reader { name, relation: Relation::Possible, kind });
+            }
+            Route::Values(reading) => ReaderKind::Installed(other, Some(reading)),
+        };
+        Some(Reader::observed(scope, name, Some(&installed.namespace), kind))
     });
     readers.collect()
 }
 
-/// Whether a release renders differently once it has the `changed` keys of the `new` values.
-pub(super) fn differs(
-    Scope { subject, snapshot, .. }: Scope<'_>,
+/// A release as it is installed, and once it has got the edit of a values file. `None` if it overrides that edit.
+pub(super) fn builds(
+    subject: Subject<'_>,
     OtherRelease { values: installed, release }: &OtherRelease,
-    new: &Value,
-    changed: &BTreeSet<JsonPath>,
-) -> Differs {
-    if changed.is_empty() {
-        return Ok(false);
-    }
-
+    reading: Option<&Reading>,
+    after: Snapshot<'_>,
+    file: &str,
+) -> Option<[Build; 2]> {
     let before = HelmBuild {
         // The release's own copy of its chart lacks the subcharts.
         chart: local_chart(subject, release).map_or(ChartSource::Unknown, ChartSource::Local),
@@ -96,33 +136,47 @@ pub(super) fn differs(
         uses_release_values: true,
         ..HelmBuild::default()
     };
-    let after = Build::Helm(HelmBuild { values: values_at(new, changed), ..before.clone() });
-    let before = Build::Helm(before);
+    let Some(reading) = reading else { return Some([before.clone(), before].map(Build::Helm)) };
 
-    let renderer = &subject.catalog.renderer;
-    let outputs = [&before, &after].map(|build| renderer.render(snapshot, build, Some(release)));
-    differ(&outputs, || renderer.render_again(snapshot, &before, Some(release), &outputs[0]).objects)
+    let changed = reading.changed_keys(installed, after, file);
+    let edited = HelmBuild { values: values_at(&after.values(file), &changed), ..before.clone() };
+    (!changed.is_empty()).then(|| [before, edited].map(Build::Helm))
+}
+
+/// Whether the helmfile has installed it from our entry, with other variables or flags.
+fn has_our_helmfile_entry(
+    subject: Subject<'_>,
+    snapshot: Snapshot<'_>,
+    own: &HelmBuild,
+    release: &ReleaseValues,
+) -> bool {
+    let Some(id) = &own.helmfile else { return false };
+    let entries = RepositoryConfig::of(snapshot).unwrap_or_default().helmfiles;
+    let declared = entries
+        .iter()
+        .find(|entry| entry.namespace.as_ref() == Some(&release.namespace) && entry.site().is_here(subject.live));
+
+    let mut fitting = helmfile_entries(subject, release).collect::<Vec<_>>();
+    fitting.retain(|one| declared.is_none_or(|entry| entry.environment == one.environment.name));
+    prefer(&mut fitting, |one| !one.may_be_unused);
+    matches!(fitting[..], [only] if only.is(id))
+}
+
+fn helmfile_entries<'a>(subject: Subject<'a>, release: &ReleaseValues) -> impl Iterator<Item = &'a Release> {
+    subject.catalog.helmfiles.releases.iter().filter(|one| {
+        fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
+    })
 }
 
 /// `None` if the release was not installed with the file.
-pub(crate) fn reading(
-    subject: Subject<'_>,
-    snapshot: Snapshot<'_>,
-    release: &ReleaseValues,
-    file: &str,
-) -> Option<Reading> {
-    let is_own = release.name == subject.release_name() && release.namespace == subject.release_namespace();
-    if is_own || release.has_owner {
-        return None;
-    }
-
+fn reading(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &ReleaseValues, file: &str) -> Option<Reading> {
     let values = DeployHistory::of(subject).tip().values(file);
     let current = [values.clone(), Snapshot::unedited(&subject.catalog.files).values(file)]
         .into_iter()
         .find(|now| contains(&release.values, now));
     let reading = match current.or_else(|| earlier_revision(subject, release, file, &values)) {
         Some(_) if equals_other_file(subject, release, file, &values) => return None,
-        Some(given) => Reading { given, overridden: Vec::new() },
+        Some(given) => Reading { given, overridden: Vec::new(), is_assumed: false },
         None => with_overrides(subject, release, file, &values)?,
     };
     (!is_given_other_files(subject, snapshot, release, file)).then_some(reading)
@@ -163,7 +217,7 @@ fn with_overrides(subject: Subject<'_>, release: &ReleaseValues, file: &str, val
     let given = with_its_keys.or_else(|| history.lacks_recent_commits().then_some(values))?;
 
     let overridden = release.differing_keys(&whole_keys(&release.values, given), given);
-    let reading = Reading { given: given.clone(), overridden };
+    let reading = Reading { given: given.clone(), overridden, is_assumed: with_its_keys.is_none() };
 
     // Beside our release, the file of another environment may fit by chance.
     let is_beside_us = release.namespace == subject.release_namespace();
@@ -180,10 +234,7 @@ fn other_values_files<'a>(subject: Subject<'a>, file: &str) -> impl Iterator<Ite
 }
 
 fn is_given_other_files(subject: Subject<'_>, snapshot: Snapshot<'_>, release: &ReleaseValues, file: &str) -> bool {
-    let is_of_helmfile =
-        subject.catalog.helmfiles.releases.iter().any(|one| {
-            fits(one.name(), &release.name) && one.namespace().is_none_or(|own| fits(own, &release.namespace))
-        });
+    let is_of_helmfile = helmfile_entries(subject, release).next().is_some();
     let entries = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
     let names = [release.name.clone(), release.namespace.clone()];
     let is_declared =
@@ -251,7 +302,11 @@ impl ReleaseValues {
 
 /// Unrelated services often have values of the same shape. Such a release runs other software, from a chart that
 /// this repository lacks. In our namespace, it must also have none of the file's values.
-fn is_of_other_repository(subject: Subject<'_>, other: &OtherRelease, Reading { given, overridden }: &Reading) -> bool {
+fn is_of_other_repository(
+    subject: Subject<'_>,
+    other: &OtherRelease,
+    Reading { given, overridden, .. }: &Reading,
+) -> bool {
     let shares_no_value = overridden.len() == whole_keys(&other.values.values, given).len();
     let is_elsewhere = other.values.namespace != subject.release_namespace();
     let only_has_the_shape = shares_no_value || (is_elsewhere && overridden.len() > 1);
@@ -260,19 +315,8 @@ fn is_of_other_repository(subject: Subject<'_>, other: &OtherRelease, Reading { 
     only_has_the_shape && is_other_software && local_chart(subject, &other.release).is_none()
 }
 
-/// Whether it runs in another namespace, from another chart that this repository lacks. It may still read a global file.
-fn is_stranger(subject: Subject<'_>, other: &OtherRelease) -> bool {
-    let is_elsewhere = other.values.namespace != subject.release_namespace();
-    is_elsewhere && !has_our_chart(subject, other) && local_chart(subject, &other.release).is_none()
-}
-
 fn has_our_chart(subject: Subject<'_>, other: &OtherRelease) -> bool {
     subject.live.release.as_ref().map(chart_name) == Some(chart_name(&other.release))
-}
-
-fn is_named_only_after_us(subject: Subject<'_>, other: &OtherRelease, file: &str) -> bool {
-    let has_only_our_name = is_named_after(file, subject.release_name()) && !is_named_after(file, &other.values.name);
-    has_only_our_name && !has_our_chart(subject, other)
 }
 
 fn local_chart(subject: Subject<'_>, release: &Value) -> Option<String> {

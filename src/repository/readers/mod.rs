@@ -3,19 +3,25 @@
 //! | reader | found in |
 //! |---|---|
 //! | an Application or Flux Kustomization | `owners.rs` |
-//! | an overlay or a values file that no owner deploys, and a release in `.kapr.yaml` | `unowned.rs` |
+//! | an overlay or a values file that no owner deploys | `unowned.rs` |
+//! | another cluster or namespace in `.kapr.yaml` | `declared.rs` |
 //! | a release of a helmfile | `helmfile.rs` |
 //! | an installed Helm release | `installed.rs` |
+//! | a workload of the same name in another namespace | `namesakes.rs` |
 //!
-//! The list renders no edit. `trial.rs` finds out which of the readers an edit changes. Scripts are in `consumers/`.
+//! The list renders no edit. `trial.rs` finds out which of the readers an edit changes. `variables.rs` has the question
+//! for the readers that nothing shows.
 
 pub(crate) mod co_owners;
 pub(crate) mod config_maps;
+mod declared;
 mod helmfile;
 pub(crate) mod installed;
+mod namesakes;
 mod owners;
 pub(crate) mod trial;
 mod unowned;
+pub(crate) mod variables;
 
 use super::discovery::catalog::{Catalog, DeclaredOwner};
 use super::discovery::helmfile::Release;
@@ -35,18 +41,18 @@ pub(crate) struct Reader<'a> {
 }
 
 /// How a reader relates to the workload's environment.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Relation {
     /// It is that environment, a part of it, or meant to inherit its changes.
     Same,
     /// It applies the same object to the same cluster, and perhaps more. See `co_owners.rs`.
     CoOwner,
     Other,
-    /// Probably nothing deploys it: a parked copy of a declaration, or an entry for an earlier cluster.
+    /// The cluster or `.kapr.yaml` shows another deployment of the same files. It may get an increase too.
+    Observed,
+    /// Probably nothing deploys it: a parked copy of a declaration, or a helmfile's undeclared default environment.
     Unused,
-    /// The default environment of this helmfile, in which nothing is meant for it. Only a script may deploy it.
-    UnusedDefault(String),
-    /// A Helm release that may not read the file, or that may override an edit.
+    /// kapr cannot tell whether it reads the file.
     Possible,
 }
 
@@ -59,7 +65,8 @@ pub(crate) enum ReaderKind<'a> {
     /// A release in `.kapr.yaml`.
     Declared(HelmBuild),
     Helmfile(&'a Release),
-    Installed(&'a OtherRelease, installed::Reading),
+    /// Without a reading, the file is a part of its chart.
+    Installed(&'a OtherRelease, Option<installed::Reading>),
     /// The repository does not say what it renders, so every edit is taken to change it.
     Undescribed,
 }
@@ -91,11 +98,27 @@ impl Relation {
     }
 }
 
+impl<'a> Reader<'a> {
+    /// A namespace that follows ours is meant to get the same values.
+    fn observed(scope: Scope<'_>, name: String, namespace: Option<&str>, kind: ReaderKind<'a>) -> Self {
+        let config = scope.source.naming.config(scope.snapshot).unwrap_or_default();
+        let own = scope.subject.release_namespace();
+        let follows =
+            |namespace| config.leaders(namespace, scope.subject.live).any(|leader| leader.is_none_or(|one| one == own));
+
+        let relation = if namespace.is_some_and(follows) { Relation::Same } else { Relation::Observed };
+        Self { name, relation, kind }
+    }
+}
+
 impl<'a> Readers<'a> {
     pub(crate) fn of(scope: Scope<'a>, file: &str) -> Self {
         let kinds = [
-            unowned::declared,
+            declared::releases,
+            declared::others,
             installed::releases,
+            namesakes::deployments,
+            owners::unexpanded,
             owners::behind_plugin,
             owners::declared,
             helmfile::releases,
@@ -108,7 +131,7 @@ impl<'a> Readers<'a> {
     pub(crate) fn sharers(self, Scope { source, .. }: Scope<'_>, file: &str) -> usize {
         let own_environment = source.resolved.leaf.helmfile().map(|id| &id.environment);
         let sharers = self.0.iter().filter(|reader| match reader.kind {
-            _ if reader.relation != Relation::Other => false,
+            _ if !matches!(reader.relation, Relation::Other | Relation::Observed) => false,
             // Another owner that is only declared in the same file has a section of its own.
             ReaderKind::Owner(owner) => owner.leaf_reads(file) || owner.pipeline.root != source.pipeline.root,
             ReaderKind::Helmfile(release) => own_environment != Some(&release.environment),

@@ -8,7 +8,7 @@ use crate::repository::discovery::application_set::OTHER_CLUSTER;
 use crate::repository::discovery::catalog::{Catalog, DeclaredOwner};
 use crate::repository::discovery::owner::application_sources;
 use crate::repository::discovery::subject::Subject;
-use crate::repository::files::{Snapshot, join};
+use crate::repository::files::{Snapshot, folder, join};
 use crate::repository::identify::Scope;
 use crate::repository::json::{self, JsonPath};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, plugin_reason};
@@ -54,6 +54,35 @@ pub(super) fn declared<'a>(scope: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
         Reader { name: owner.pipeline.label(), relation, kind: ReaderKind::Owner(owner) }
     });
     parents.chain(declared).collect()
+}
+
+/// The `ApplicationSet`s that kapr cannot expand, and whose template has a literal path that leads to the file.
+pub(super) fn unexpanded<'a>(
+    Scope { subject: Subject { catalog, .. }, snapshot, .. }: Scope<'a>,
+    file: &str,
+) -> Vec<Reader<'a>> {
+    let leads_to_file = |path: &str| match snapshot.files.kustomization(path) {
+        Some(kustomization) => catalog.inputs(&Build::of_file(&kustomization)).files.contains(file),
+        None if snapshot.files.is_chart(path) => snapshot.files.is_default_values(file) && folder(file) == path,
+        None => file == path || folder(file) == path,
+    };
+    let reads_file = |source: &Value| {
+        let directory = source["path"].as_str();
+        let layers = json::items(&source["helm"]["valueFiles"]).iter().map(json::string).filter_map(|layer| {
+            let of_other_source = layer.strip_prefix('$').and_then(|rest| rest.split_once('/'));
+            of_other_source.map_or_else(|| join(directory?, layer), |(_, path)| join("", path))
+        });
+        directory.and_then(|path| join("", path)).into_iter().chain(layers).any(|path| leads_to_file(&path))
+    };
+
+    let sets = catalog.unexpanded_sets.iter();
+    let reading = sets.filter(|(_, set)| application_sources(&set["spec"]["template"]).iter().any(reads_file));
+    let readers = reading.map(|(declared_in, set)| Reader {
+        name: format!("an Application of ApplicationSet {} ({declared_in})", json::name(set)),
+        relation: Relation::Possible,
+        kind: ReaderKind::Undescribed,
+    });
+    readers.collect()
 }
 
 fn role_of(scope: Scope<'_>, owner: &DeclaredOwner) -> Role {

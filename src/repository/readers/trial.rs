@@ -10,6 +10,8 @@ use super::co_owners::further_objects;
 use super::config_maps::other_readers;
 use super::helmfile::{may_use_chart, omitted, reads_in_chart, reads_in_manifests};
 use super::{Reader, ReaderKind, Readers, Relation, installed};
+use crate::core::model::resources::ResourceKey;
+use crate::core::record::standing::Direction;
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::helmfile::{self, Release};
 use crate::repository::discovery::pipeline::{Pipeline, narrow};
@@ -32,6 +34,8 @@ pub(crate) struct Affected {
     pub relation: Relation,
     /// Set if it cannot be rendered, and so is only assumed to change.
     pub unrendered_reason: Option<String>,
+    /// A render shows that one of its values goes down. Only known for a Helm release.
+    pub is_lowered: bool,
     /// Its workloads that change, as `KIND NAME`. Only known if all readers are asked for, and it can be rendered.
     pub workloads: BTreeSet<String>,
 }
@@ -65,6 +69,7 @@ impl<'a> TrialEdit<'a> {
                         file: (*file).to_owned(),
                         name: reader.name,
                         relation: reader.relation,
+                        is_lowered: self.lowers(&reader.kind, file),
                         unrendered_reason: differs.err(),
                         workloads: workloads.unwrap_or_default(),
                     });
@@ -80,14 +85,14 @@ impl<'a> TrialEdit<'a> {
             file: file.to_owned(),
             name,
             relation: Relation::Other,
+            is_lowered: false,
             unrendered_reason: None,
             workloads: BTreeSet::new(),
         }));
         affected
     }
 
-    /// An installed release that may override the edit becomes a possible reader. A co-owner is another environment as
-    /// far as it deploys more.
+    /// A co-owner is another environment as far as it deploys more.
     fn effect(&self, reader: &mut Reader<'_>, file: &str) -> Differs {
         match &reader.kind {
             ReaderKind::Owner(owner) if reader.relation == Relation::CoOwner => {
@@ -104,13 +109,45 @@ impl<'a> TrialEdit<'a> {
             ReaderKind::Unowned(build) => self.build_differs(build),
             ReaderKind::Helmfile(release) => self.release_differs(release, file),
             ReaderKind::Installed(other, reading) => {
-                let changed = reading.changed_keys(&other.values, self.after, file);
-                if reading.has_own_amounts(&other.values, &changed) {
-                    reader.relation = Relation::Possible;
-                }
-                installed::differs(self.scope, other, &self.after.values(file), &changed)
+                let subject = self.scope.subject;
+                let Some(builds) = installed::builds(subject, other, reading.as_ref(), self.after, file) else {
+                    return Ok(false);
+                };
+                let release = Some(&other.release);
+                let outputs = self.render_both(&builds, release);
+                differ(&outputs, || {
+                    subject.catalog.renderer.render_again(self.before, &builds[0], release, &outputs[0]).objects
+                })
             }
         }
+    }
+
+    /// Another chart may have higher defaults, so that our increase is its decrease.
+    fn lowers(&self, kind: &ReaderKind<'_>, file: &str) -> bool {
+        let (builds, release) = match kind {
+            ReaderKind::Installed(other, reading) => {
+                (installed::builds(self.scope.subject, other, reading.as_ref(), self.after, file), Some(&other.release))
+            }
+            ReaderKind::Declared(helm) => (Some([helm.clone(), helm.clone()].map(Build::Helm)), None),
+            _ => (None, None),
+        };
+        let Some([old, new]) = builds.map(|builds| self.render_both(&builds, release)) else { return false };
+
+        let mut containers = old
+            .objects
+            .iter()
+            .zip(&new.objects)
+            .flat_map(|(old, new)| json::containers(old).zip(json::containers(new)));
+        containers.any(|((_, old), (_, new))| {
+            let [old, new] =
+                [old, new].map(|container| json::resources(&container["resources"]).with_implied_requests());
+            ResourceKey::ALL.into_iter().any(|key| Direction::of(key, old.get(key), new.get(key)) == Direction::Cut)
+        })
+    }
+
+    fn render_both(&self, [old, new]: &[Build; 2], release: Option<&Value>) -> [Arc<Output>; 2] {
+        let renderer = &self.scope.subject.catalog.renderer;
+        [renderer.render(self.before, old, release), renderer.render(self.after, new, release)]
     }
 
     /// The workloads of a reader whose requests or limits change.
@@ -235,7 +272,7 @@ impl<'a> TrialEdit<'a> {
 }
 
 /// `rerender` gives the old objects once more, to tell which fields are random.
-pub(super) fn differ([old, new]: &[Arc<Output>; 2], rerender: impl Fn() -> Vec<Value>) -> Differs {
+fn differ([old, new]: &[Arc<Output>; 2], rerender: impl Fn() -> Vec<Value>) -> Differs {
     match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
         Some(reason) => Err(reason.clone()),
         None => Ok(Changes::between(&old.objects, &new.objects, |_, _| false, rerender).first().is_some()),

@@ -1,4 +1,4 @@
-//! The readers that no owner deploys: overlays, values files, and the releases in `.kapr.yaml`.
+//! The readers that no owner deploys: overlays and values files.
 
 use std::collections::BTreeSet;
 
@@ -6,72 +6,12 @@ use serde_json::Value;
 
 use super::{Reader, ReaderKind, Relation};
 use crate::repository::config::RepositoryConfig;
-use crate::repository::consumers::stages::{is_sibling_stage, stages, words};
 use crate::repository::discovery::declaration::own_layer;
 use crate::repository::discovery::subject::Subject;
 use crate::repository::files::{child, default_values, is_kustomization};
 use crate::repository::identify::Scope;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
-use crate::repository::saved::is_release;
-use crate::repository::site::Sited as _;
-
-/// A path with one of these words is named like an environment's values.
-const ENVIRONMENT_WORDS: [&str; 11] = [
-    "values",
-    "env",
-    "envs",
-    "environment",
-    "environments",
-    "cluster",
-    "clusters",
-    "region",
-    "regions",
-    "site",
-    "sites",
-];
-
-/// The other releases in `.kapr.yaml`, and those that may be missing from it.
-pub(super) fn declared<'a>(Scope { subject, snapshot, source }: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
-    let Build::Helm(own) = &source.resolved.leaf else { return Vec::new() };
-
-    let mut readers = Vec::new();
-    let entries = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
-    for entry in entries.iter().filter_map(|entry| entry.expanded_for(subject)) {
-        // One file alone does not say which keys its release reads.
-        let is_only_file = entry.chart.is_none() && entry.values_files.len() == 1;
-        let has_own_name = entry.name == own.release_name;
-        let helm = HelmBuild {
-            chart: entry.declared().chart_source().or(has_own_name.then(|| own.chart.clone())).unwrap_or_default(),
-            release_name: entry.name.clone(),
-            namespace: entry.namespace.clone().unwrap_or_else(|| own.namespace.clone()),
-            files: entry.values_files.clone(),
-            ..HelmBuild::default()
-        };
-        let is_input = subject.catalog.inputs(&Build::Helm(helm.clone())).files.contains(file);
-        if is_only_file && !has_own_name || !is_input && !helm.files.iter().any(|layer| layer == file) {
-            continue;
-        }
-
-        let is_elsewhere = entry.site().is_elsewhere(subject.live);
-        let is_own_release = is_release(subject, &entry);
-        let relation = if is_own_release && !is_elsewhere {
-            Relation::Same
-        } else if is_own_release && is_only_file {
-            Relation::Unused
-        } else {
-            Relation::Other
-        };
-        readers.push(Reader { name: entry.label(), relation, kind: ReaderKind::Declared(helm) });
-    }
-
-    // Only the last file is known to be this environment's.
-    if source.naming.declares(own) && own_layer(subject, snapshot, &source.naming, own).is_some_and(|last| last != file)
-    {
-        let name = "any other environment that reads it".to_owned();
-        readers.push(Reader { name, relation: Relation::Other, kind: ReaderKind::Undescribed });
-    }
-    readers
-}
+use crate::repository::stages::is_sibling_stage;
 
 /// The overlays and Helm releases that read `file` and have no owner here.
 pub(super) fn builds<'a>(scope: Scope<'a>, file: &str) -> Vec<Reader<'a>> {
@@ -153,19 +93,17 @@ fn releases(scope: Scope<'_>, helm: &HelmBuild, file: &str) -> Vec<Build> {
 }
 
 /// A file that sets no key of the chart, such as an example of the application's configuration, is no environment
-/// unless its name or another file says so.
+/// unless it is declared.
 fn may_be_environment(Scope { subject, snapshot, .. }: Scope<'_>, helm: &HelmBuild, file: &str) -> bool {
     let Subject { catalog, live, .. } = subject;
-    let is_named_so =
-        stages(file).next().is_some() || words(file).iter().any(|word| ENVIRONMENT_WORDS.contains(&word.as_str()));
     let declared = RepositoryConfig::of(snapshot).unwrap_or_default().releases;
     let is_declared = declared.iter().flat_map(|entry| &entry.values_files).any(|layer| layer == file);
-    if is_named_so || is_declared {
+    if is_declared {
         return true;
     }
 
     let documents = snapshot.cached_documents(file);
     let keys = documents.iter().filter_map(Value::as_object).flat_map(|fields| fields.keys()).collect::<Vec<_>>();
     let Ok(unpacked) = catalog.renderer.chart(snapshot, &helm.chart, live.release.as_ref()) else { return true };
-    keys.is_empty() || keys.iter().any(|key| unpacked.chart.has_key(key)) || catalog.is_named_by_script(file)
+    keys.is_empty() || keys.iter().any(|key| unpacked.chart.has_key(key))
 }

@@ -116,7 +116,7 @@ fn selects(target: &PatchTarget, resource: &Resource) -> bool {
     };
     matches_pattern(&target.kind, string(&resource.object["kind"]))
         && resource.names.iter().any(|name| matches_pattern(&target.name, name))
-        && matches_pattern(&target.namespace, json::namespace(&resource.object).unwrap_or("default"))
+        && matches_pattern(&target.namespace, json::written_namespace(&resource.object).unwrap_or("default"))
 }
 
 /// Whether a JSON patch operation at this pointer can change requests, limits or Helm values.

@@ -1,7 +1,6 @@
 //! The description of one render, and the files that it reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use serde_json::{Map, Value};
 
@@ -246,8 +245,6 @@ pub(crate) struct Inputs {
     pub kustomizations: BTreeSet<String>,
     /// A kustomization has a remote base or file, or a chart, so no manifest shows all of its objects.
     pub has_unlisted_objects: bool,
-    /// A kustomization has a chart or reads a file outside its directory, both of which `kubectl apply -k` refuses.
-    pub needs_build_flags: bool,
     /// A kustomization does more than list resources and set a namespace.
     pub has_transformers: bool,
 }
@@ -306,9 +303,7 @@ impl Inputs {
             for reference in references::of_kustomization(document) {
                 self.add_reference(files, folder(file), &reference);
             }
-            let has_charts = !items(&document["helmCharts"]).is_empty();
-            self.has_unlisted_objects |= has_charts;
-            self.needs_build_flags |= has_charts;
+            self.has_unlisted_objects |= !items(&document["helmCharts"]).is_empty();
             for chart in local_charts(files, file, document) {
                 self.add_chart(files, &chart);
             }
@@ -329,8 +324,6 @@ impl Inputs {
             if is_below_link {
                 files.under(path).for_each(|file| self.add(files, file));
             }
-        } else if !reference.is_url() {
-            self.needs_build_flags |= !Path::new(&files.canonical(path)).starts_with(files.canonical(directory));
         }
         self.add(files, path);
         if reference.role == Role::Plugin {

@@ -192,11 +192,9 @@ fn an_undeclared_default_environment_with_its_own_file_is_kept_unchanged() {
 
 #[test]
 #[ignore = "needs helm"]
-fn an_undeclared_default_environment_is_shared_if_a_script_deploys_it() {
-    let tree = |script| single(ONLY_PROD, "values: [web.yaml]", &[("up.sh", script)]);
-    let reason = tree("helmfile -e prod apply\n").edit(&["web.yaml"]).unverified().unwrap();
+fn an_undeclared_default_environment_may_be_in_use() {
+    let reason = single(ONLY_PROD, "values: [web.yaml]", &[]).edit(&["web.yaml"]).unverified().unwrap();
     assert!(reason.starts_with("release web in environment default"), "{reason}");
-    assert!(tree("helmfile apply\n").refusal().contains("would also change release web in environment default"));
 }
 
 #[test]
@@ -207,42 +205,53 @@ fn a_default_environment_that_lacks_its_file_is_not_deployed() {
 }
 
 #[rstest]
-#[case::contexts("helmfile --kube-context eu apply\nhelmfile --kube-context us apply\n")]
-#[case::variable("NAMESPACE=other helmfile apply\nNAMESPACE=shop helmfile apply\n")]
-#[case::loop_("for site in a b; do\n  helmfile -f helmfile.yaml.gotmpl sync --kube-context $site\ndone\n")]
-#[case::argument("helmfile -n \"$1\" apply\n")]
-fn a_release_with_several_targets_is_refused(#[case] script: &str) {
-    let refusal = single("", "values: [web.yaml]", &[("up.sh", script)]).without_tools().refusal();
-    assert!(refusal.ends_with("of up.sh appears to deploy web.yaml to another environment"), "{refusal}");
+#[case::plain("", "namespace: shop", None)]
+#[case::state_value("values: [{ns: shop}]\n---\n", "namespace: {{ .Values.ns }}", None)]
+#[case::variable_elsewhere("", "set: [{name: host, value: {{ env \"HOST\" }} }]", None)]
+#[case::namespace("", "namespace: {{ requiredEnv \"NS\" }}", Some("namespace"))]
+#[case::any_environment("environments:\n  {{ .Environment.Name }}: {}\n---\n", "", Some("environment"))]
+#[case::untracked_base("bases: [../all.yaml]\n---\n", "", Some("environment"))]
+#[case::default_context("helmDefaults:\n  kubeContext: {{ env \"C\" }}\n", "", Some("context"))]
+fn an_unknown_target_needs_one_answer(#[case] header: &str, #[case] field: &str, #[case] want: Option<&str>) {
+    let mut tree = single(header, &format!("values: [web.yaml]\n  {field}"), &[]).without_tools().lowering();
+    let question = tree.place().unwrap().question;
+    assert_eq!(question.as_ref().and_then(|question| question.variable_field), want);
+
+    let Some(question) = question else { return };
+    tree.options.naming = offers(&[&question])[0].naming();
+    let placement = tree.place().unwrap();
+    assert!(placement.question.is_none() && placement.files[CONFIG_FILE].contains("exclusive: true"));
+}
+
+#[test]
+fn a_variable_namespace_is_harmless_with_a_file_for_each_environment() {
+    let fields = "values: ['{{ .Environment.Name }}.yaml']\n  namespace: {{ env \"NS\" }}";
+    let files = [("prod.yaml", &*in_prod(RESOURCES)), ("test.yaml", "site: test\n")];
+    let tree = single("environments: {prod: {}, test: {}}\n---\n", fields, &files).without_tools().lowering();
+    assert_eq!(tree.place().unwrap().question, None);
 }
 
 #[rstest]
-#[case::plain("", "namespace: shop", "helmfile apply\n", None)]
-#[case::other_helmfile("", "namespace: shop", "helmfile -f db.yaml -n other apply\n", None)]
-#[case::context("", "namespace: shop", "helmfile --kube-context \"$CTX\" apply\n", Some("line 1 of up.sh"))]
-#[case::namespace("", "namespace: {{ requiredEnv \"NS\" }}", "", Some("the release's namespace"))]
-#[case::any_environment(
-    "environments:\n  {{ .Environment.Name }}: {}\n---\n",
-    "",
-    "",
-    Some("the release's environment")
-)]
-#[case::included_environments("{{ readFile \"all.yaml\" }}\n---\n", "", "", Some("the release's environment"))]
-#[case::untracked_base("bases: [../all.yaml]\n---\n", "", "", Some("the release's environment"))]
-#[case::state_values("", "namespace: shop", "helmfile --state-values-set zone=b apply\n", Some("line 1 of up.sh"))]
-#[case::unrelated_state("", "namespace: shop", "helmfile -e \"$1\" --state-values-set args=b apply\n", None)]
-#[case::default_context("helmDefaults:\n  kubeContext: {{ env \"C\" }}\n", "", "", Some("the release's context"))]
-#[ignore = "needs helm"]
-fn a_release_with_an_unknown_target_is_not_verified(
-    #[case] header: &str,
-    #[case] field: &str,
-    #[case] script: &str,
-    #[case] want: Option<&str>,
-) {
-    let mut tree = single(header, &format!("values: [web.yaml]\n  {field}"), &[("up.sh", script)]);
-    let reason = tree.edit(&["web.yaml"]).unverified();
-    assert_eq!(reason.is_some(), want.is_some(), "{reason:?}");
-    assert!(reason.unwrap_or_default().contains(want.unwrap_or_default()));
+#[case::the_same_entry("", "web", true)]
+#[case::another_chart("", "other", false)]
+#[case::another_namespace("namespace: shop", "web", false)]
+fn a_second_release_of_the_entry_is_a_reader(#[case] field: &str, #[case] chart: &str, #[case] is_reader: bool) {
+    let mut tree = single("", &format!("values: [web.yaml]\n  {field}"), &[]).without_tools().lowering();
+    let mut other = readers::other_release("web", chart, "host: test\n");
+    "test".clone_into(&mut other.values.namespace);
+    tree.live.other_releases.push(other);
+
+    assert_eq!(tree.place().is_err(), is_reader);
+}
+
+#[rstest]
+#[case::the_same_environment("default", true)]
+#[case::another_environment("test", false)]
+fn an_environment_that_another_cluster_declares_is_shared(#[case] environment: &str, #[case] is_shared: bool) {
+    let config = format!("helmfiles: [{{environment: {environment}, cluster: us}}]\n");
+    let mut tree = single("", "values: [web.yaml]", &[(CONFIG_FILE, &config)]).without_tools().lowering();
+    "eu".clone_into(&mut tree.live.cluster);
+    assert_eq!(tree.place().is_err(), is_shared);
 }
 
 #[test]
@@ -290,21 +299,6 @@ fn a_chart_in_an_unknown_directory_may_be_the_edited_one() {
     let helmfile = "releases:\n- {name: web, chart: ./chart}\n- {name: api, chart: '{{ env \"CHARTS\" }}/chart'}\n";
     let refusal = tree("[]", &[("helmfile.yaml.gotmpl", helmfile)], "").refusal();
     assert!(refusal.contains("would also change an input of release api"), "{refusal}");
-}
-
-#[test]
-fn a_job_that_runs_helmfile_in_several_environments_is_refused() {
-    let job = "jobs:\n  cd:\n    strategy:\n      matrix:\n        site: [a, b]\n    environment: ${{ matrix.site }}\n    \
-        steps:\n    - run: helmfile apply\n";
-    let refusal = single("", "values: [web.yaml]", &[(".github/workflows/cd.yml", job)]).without_tools().refusal();
-    assert!(refusal.ends_with("cd.yml appears to deploy web.yaml to another environment"), "{refusal}");
-}
-
-#[test]
-fn a_hook_that_writes_the_values_is_refused() {
-    let fields = "values: [web.yaml]\n  hooks:\n  - events: [prepare]\n    command: ./tool\n    args:\n    - --output\n    - web.yaml";
-    let refusal = single("", fields, &[]).without_tools().refusal();
-    assert_eq!(refusal, "line 6 of helmfile.yaml.gotmpl appears to overwrite web.yaml");
 }
 
 /// The expected values are those that Helmfile 1.5.2 renders.

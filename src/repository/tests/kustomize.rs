@@ -3,7 +3,6 @@
 use rstest::rstest;
 
 use super::*;
-use crate::repository::deploy::DeployMethod;
 
 const DEV: (&str, &str) = ("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n");
 const NEW_PATCH_FILES: &[&str] = &["prod/kustomization.yaml", "prod/web-resources.yaml"];
@@ -250,18 +249,24 @@ fn a_base_is_left_alone_although_the_other_overlay_hides_it() {
     assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified(), None);
 }
 
+#[cfg(unix)]
 #[rstest]
-#[case::own_file("patches: [{path: size.yaml}]\n", true)]
-#[case::file_in_a_subdirectory("patches: [{path: sizes/size.yaml}]\n", true)]
-#[case::own_file_by_a_detour("patches: [{path: ../prod/size.yaml}]\n", true)]
-#[case::file_outside("patches: [{path: ../production/size.yaml}]\n", false)]
-#[ignore = "needs kubectl"]
-fn apply_is_suggested_only_if_kubectl_loads_every_file(#[case] fields: &str, #[case] is_loaded: bool) {
-    let patches = ["prod/size.yaml", "prod/sizes/size.yaml", "production/size.yaml"].map(|file| (file, PATCH));
-    let mut tree = overlay(fields).with(&patches);
-    tree.options.naming.file = Some("prod".to_owned());
-
-    let plain = std::process::Command::new("kubectl").args(["kustomize", "prod"]).current_dir(&tree.directory).output();
-    assert_eq!(plain.unwrap().status.success(), is_loaded);
-    assert_eq!(matches!(tree.place().unwrap().deploy, DeployMethod::KubectlApply { .. }), is_loaded);
+#[case::this_environment("[ -f repo/prod/web-resources.yaml ] && exit 1", true)]
+#[case::other_environment("[ -d repo/dev ] && exit 1", false)]
+fn only_a_failed_render_of_its_own_source_stops_a_workload(#[case] failure: &str, #[case] is_stopped: bool) {
+    let overlay = |namespace| format!("resources: [../base]\nnamespace: {namespace}\n");
+    let script = format!(
+        "#!/bin/sh\n{failure}\n[ -f repo/prod/web-resources.yaml ] && exec sed s/100m/250m/ repo/base/web.yaml\ncat repo/base/web.yaml\n"
+    );
+    let owner = application("web", "{path: prod}");
+    let files = [
+        ("prod/kustomization.yaml", &*overlay("shop")),
+        ("dev/kustomization.yaml", &*(overlay("dev") + "patches: [{path: own.yaml}]\n")),
+        ("dev/own.yaml", WEB),
+        ("argo.yaml", &owner),
+    ];
+    match WorkTree::new(&BASE).with(&files).argo("web").fake_kubectl(&script).place() {
+        Ok(placement) => assert!(!is_stopped && placement.files.contains_key("prod/web-resources.yaml")),
+        Err(error) => assert!(is_stopped && matches!(error, PlacementError::IncompleteSearch { .. }), "{error}"),
+    }
 }

@@ -6,7 +6,6 @@ mod asking;
 mod chain;
 mod committed;
 mod confinement;
-mod consumers;
 mod controllers;
 mod custom_resources;
 mod declarations;
@@ -24,7 +23,6 @@ mod new_places;
 mod offers;
 mod orders;
 mod own_layer;
-mod owned_scripts;
 mod owner_fields;
 mod owners;
 mod placement;
@@ -32,8 +30,10 @@ mod readers;
 mod remote_charts;
 mod render_cache;
 mod saved_overlays;
+mod scripts;
 mod setups;
 mod shared_paths;
+mod sharing;
 mod sparse_values;
 mod values_from;
 mod without_tools;
@@ -83,6 +83,8 @@ struct WorkTree {
     remotes: Vec<String>,
     options: PlacementOptions,
     workload_name: &'static str,
+    /// The values that are requested for `app`.
+    desired: &'static str,
     default_branch: Option<git_commits::RemoteBranch>,
 }
 
@@ -91,7 +93,18 @@ impl WorkTree {
         let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
         let directory = tempfile::tempdir().unwrap();
-        Self { directory, names, tools, live, remotes, options, workload_name: "web", default_branch: None }.with(files)
+        Self {
+            directory,
+            names,
+            tools,
+            live,
+            remotes,
+            options,
+            workload_name: "web",
+            desired: "requests.cpu=250m",
+            default_branch: None,
+        }
+        .with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -115,6 +128,10 @@ impl WorkTree {
         std::os::unix::fs::symlink(target, path).unwrap();
         self.names.insert(link.to_owned());
         self
+    }
+
+    fn lowering(self) -> Self {
+        Self { desired: "requests.cpu=50m", ..self }
     }
 
     fn without_tools(mut self) -> Self {
@@ -164,7 +181,7 @@ impl WorkTree {
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.workload_name.into() };
-        (repository, workload, containers(&[("app", "requests.cpu=250m")]))
+        (repository, workload, containers(&[("app", self.desired)]))
     }
 
     fn identify(&self) -> Result<identify::Source, PlacementError> {

@@ -30,44 +30,16 @@ const LOG_LIMIT: &str = "spec: {template: {spec: {containers: [{name: log, resou
 pub(super) const NEW_PATCH: [&str; 2] = ["prod/kustomization.yaml", "prod/web-resources.yaml"];
 
 #[rstest]
-#[case::named_after_the_workload("web-patch.yaml", &format!("{HEADER}{IMAGE}"), true)]
-#[case::named_after_the_kind("patch-deployment-prod.yaml", &format!("{HEADER}{IMAGE}"), true)]
-#[case::json_patch("web.yaml", REPLICAS, true)]
+#[case::named_after_the_workload("web-patch.yaml", &format!("{HEADER}{IMAGE}"), false)]
 #[case::has_resources("log.yaml", &format!("{HEADER}{LOG_LIMIT}"), true)]
 #[case::image("image.yaml", &format!("{HEADER}{IMAGE}"), false)]
 #[case::replicas("web-replicas.yaml", REPLICAS, false)]
 #[ignore = "needs kubectl"]
-fn a_patch_is_extended_if_it_is_general_or_has_resources(
-    #[case] name: &str,
-    #[case] patch: &str,
-    #[case] is_extended: bool,
-) {
+fn a_patch_is_extended_only_if_it_has_resources(#[case] name: &str, #[case] patch: &str, #[case] is_extended: bool) {
     let file = format!("prod/{name}");
     let edited = if is_extended { vec![file.as_str()] } else { NEW_PATCH.to_vec() };
     let mut tree = stages(&format!("patches: [{{path: {name}, {TARGET}}}]"), &[(&file, patch)]);
     tree.assert_edit(&edited, render_prod, &["kubectl kustomize test"]);
-}
-
-#[rstest]
-#[case::one_field("", &NEW_PATCH)]
-#[case::several_fields("    - {op: add, path: /spec/minReadySeconds, value: 2}\n", &["prod/kustomization.yaml"])]
-#[ignore = "needs kubectl"]
-fn an_inline_patch_is_general_if_it_sets_several_fields(#[case] more: &str, #[case] edited: &[&str]) {
-    let fields =
-        format!("patches:\n- {TARGET}\n  patch: |\n    - op: add\n      path: /spec/replicas\n      value: 2\n{more}");
-    stages(&fields, &[]).assert_edit(edited, render_prod, &["kubectl kustomize test"]);
-}
-
-#[test]
-#[ignore = "needs kubectl"]
-fn a_patch_without_containers_gets_the_first_one() {
-    let web = WEB.replace("      - name: log\n        image: log\n", "");
-    let files = [("prod/web.yaml", &*format!("{HEADER}spec:\n  replicas: 2\n")), ("base/web.yaml", &web)];
-    stages("patches: [{path: web.yaml}]", &files).assert_edit(
-        &["prod/web.yaml"],
-        render_prod,
-        &["kubectl kustomize test"],
-    );
 }
 
 #[test]

@@ -66,23 +66,6 @@ fn flux_syncs_the_branch_of_its_last_applied_revision(#[case] applied: &str, #[c
     assert_eq!(tree.place().unwrap().deploy, DeployMethod::Sync([want.to_owned()].into()));
 }
 
-#[test]
-fn a_release_is_upgraded_only_from_a_local_chart() {
-    let mut tree =
-        WorkTree::new(&[("chart/prod.yaml", RESOURCES)]).without_tools().values("chart/prod.yaml", "resources");
-    tree.live.workload["metadata"]["annotations"] =
-        json!({"meta.helm.sh/release-name": "store", "meta.helm.sh/release-namespace": "ops"});
-    assert_eq!(tree.place().unwrap().deploy, DeployMethod::Unknown);
-    tree.put("chart/Chart.yaml", "name: web\n");
-    let want = DeployMethod::HelmUpgrade {
-        release: "store".into(),
-        namespace: "ops".into(),
-        chart: "chart".into(),
-        values_files: vec!["chart/prod.yaml".into()],
-    };
-    assert_eq!(tree.place().unwrap().deploy, want);
-}
-
 #[rstest]
 #[case::fixed_destination("in-cluster", true)]
 #[case::one_for_each_cluster("'{{name}}'", false)]

@@ -49,7 +49,7 @@ fn an_application_that_nothing_syncs_must_be_applied(#[case] synced: &str, #[cas
     tree.live.owners = json_documents(&owner);
     let placement = tree.edit(&["apps/web.yaml"]);
     assert_eq!(placement.unsynced.contains("apps/web.yaml"), is_unsynced);
-    assert_eq!(matches!(placement.deploy, DeployMethod::KubectlApply { .. }), is_unsynced);
+    assert_eq!(placement.deploy == DeployMethod::Unknown, is_unsynced);
 }
 
 #[test]

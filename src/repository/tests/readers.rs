@@ -18,19 +18,46 @@ fn beside_worker(files: &[(&str, &str)], values: &str) -> WorkTree {
         ("worker/templates/worker.yaml", template),
     ]);
 
+    tree.live.other_releases.push(other_release("worker", "worker", values));
+    tree.options.naming.values_file = Some("prod.yaml".to_owned());
+    tree.lowering()
+}
+
+pub(super) fn other_release(name: &str, chart: &str, values: &str) -> OtherRelease {
     let values = json_documents(values).remove(0);
     let mut release = stored_release(&values);
-    release["chart"]["metadata"]["name"] = json!("worker");
-    let values = ReleaseValues {
-        name: "worker".to_owned(),
-        namespace: "shop".to_owned(),
-        values,
-        deployed_at: None,
-        has_owner: false,
-    };
-    tree.live.other_releases.push(OtherRelease { values, release });
-    tree.options.naming.values_file = Some("prod.yaml".to_owned());
-    tree
+    release["chart"]["metadata"]["name"] = json!(chart);
+
+    let (name, chart) = (name.to_owned(), chart.to_owned());
+    let values =
+        ReleaseValues { name, namespace: "shop".to_owned(), chart, values, deployed_at: None, has_owner: false };
+    OtherRelease { values, release }
+}
+
+#[rstest]
+#[case::raised_too("100m", false)]
+#[case::cut_from_its_default("900m", true)]
+#[ignore = "needs helm"]
+fn an_increase_is_refused_only_if_it_lowers_the_other_release(#[case] default: &str, #[case] is_refused: bool) {
+    let files = [
+        ("worker/values.yaml", &*RESOURCES.replace("100m", default)),
+        ("worker/templates/worker.yaml", &template(BLOCK)),
+    ];
+    let tree = WorkTree { desired: "requests.cpu=250m", ..beside_worker(&files, SHARED) };
+
+    let result = tree.place();
+    assert_eq!(result.is_err(), is_refused);
+    assert!(is_refused || result.unwrap().also_changes().contains("Helm release shop/worker"));
+}
+
+#[rstest]
+#[case::with_the_defaults("{}", true)]
+#[case::with_amounts_of_its_own("resources: {requests: {cpu: 1}}", false)]
+#[ignore = "needs helm"]
+fn a_second_release_of_the_chart_reads_its_defaults(#[case] values: &str, #[case] is_reader: bool) {
+    let mut tree = installed(&[], "{}").lowering();
+    tree.live.other_releases.push(other_release("second", "web", values));
+    assert_eq!(tree.place().is_err(), is_reader);
 }
 
 #[rstest]
@@ -78,33 +105,32 @@ fn sharing(file: &str, text: &str, of_worker: &str) -> WorkTree {
 #[case::amounts_of_its_own("prod.yaml", SHARED, "domain: example.com\nresources: {requests: {cpu: 800m}}\n")]
 #[case::a_file_with_our_name("web.yaml", SHARED, "domain: example.com\nqueue: mail\n")]
 #[ignore = "needs helm"]
-fn a_release_that_may_read_the_file_leaves_the_edit_unverified(
+fn a_release_with_the_keys_of_the_file_keeps_its_values(
     #[case] file: &str,
     #[case] text: &str,
     #[case] of_worker: &str,
 ) {
-    let reason = sharing(file, text, of_worker).place().unwrap().unverified();
-    let expected = format!("Helm release shop/worker changes too, if it takes its resources from {file}");
-    assert_eq!(reason, Some(expected + "; if not, declare its source"));
+    let refusal = sharing(file, text, of_worker).refusal();
+    assert_eq!(refusal, format!("editing {file} would also change Helm release shop/worker"));
 }
 
 #[test]
 #[ignore = "needs helm"]
 fn a_file_of_overrides_does_not_hide_the_file_below_it() {
     let tree = sharing("prod.yaml", THREE_KEYS, MOSTLY_OVERRIDDEN).with(&[("worker.yaml", "log: debug\nport: 81\n")]);
-    assert!(tree.place().unwrap().unverified().is_some());
+    assert!(tree.refusal().contains("Helm release shop/worker"));
 }
 
 #[test]
 #[ignore = "needs helm"]
-fn a_release_that_overrides_an_earlier_revision_leaves_the_edit_unverified() {
+fn a_release_that_overrides_an_earlier_revision_keeps_its_values() {
     let newer = format!("{THREE_KEYS}cache: true\n");
     let mut tree = sharing("prod.yaml", &newer, MOSTLY_OVERRIDDEN);
     git(&tree, BEFORE, &["init", "--quiet"]);
     commit(&mut tree, BEFORE, "prod.yaml", THREE_KEYS);
     commit(&mut tree, AFTER, "prod.yaml", &newer);
 
-    assert!(tree.place().unwrap().unverified().is_some());
+    assert!(tree.refusal().contains("Helm release shop/worker"));
 }
 
 #[rstest]
@@ -131,14 +157,14 @@ fn a_shallow_clone_may_hide_the_revision_that_a_release_has(#[case] own_file: &s
 fn a_release_of_a_chart_from_elsewhere_needs_more_evidence(
     #[case] namespace: &str,
     #[case] of_worker: &str,
-    #[case] is_doubt: bool,
+    #[case] is_reader: bool,
 ) {
     let mut tree = sharing("prod.yaml", THREE_KEYS, of_worker);
     let worker = &mut tree.live.other_releases[0];
     worker.release["chart"]["metadata"]["name"] = json!("remote");
     namespace.clone_into(&mut worker.values.namespace);
 
-    assert_eq!(tree.place().unwrap().unverified().is_some(), is_doubt);
+    assert_eq!(tree.place().is_err(), is_reader);
 }
 
 #[rstest]
@@ -151,12 +177,12 @@ fn a_file_that_fits_better_explains_a_release(
     #[case] namespace: &str,
     #[case] file: &str,
     #[case] text: &str,
-    #[case] is_doubt: bool,
+    #[case] is_reader: bool,
 ) {
     let mut tree = sharing("prod.yaml", THREE_KEYS, MOSTLY_OVERRIDDEN).with(&[(file, text)]);
     namespace.clone_into(&mut tree.live.other_releases[0].values.namespace);
 
-    assert_eq!(tree.place().unwrap().unverified().is_some(), is_doubt);
+    assert_eq!(tree.place().is_err(), is_reader);
 }
 
 #[test]
@@ -237,24 +263,6 @@ fn a_sibling_with_an_edited_file_of_its_own_still_reads_the_common_one() {
 }
 
 #[rstest]
-#[case::another_namespace("mail", false)]
-#[case::our_namespace("shop", true)]
-#[ignore = "needs helm"]
-fn a_foreign_chart_with_the_same_replica_count_is_certain_only_beside_us(
-    #[case] namespace: &str,
-    #[case] is_refused: bool,
-) {
-    let mut tree = sharing("prod.yaml", "replicaCount: 2\n", "replicaCount: 2\nqueue: mail\n");
-    let worker = &mut tree.live.other_releases[0];
-    worker.release["chart"]["metadata"]["name"] = json!("remote");
-    namespace.clone_into(&mut worker.values.namespace);
-
-    let placement = tree.place();
-    assert_eq!(placement.is_err(), is_refused);
-    assert!(is_refused || placement.unwrap().unverified().is_some());
-}
-
-#[rstest]
 #[case::deeper_directory("clusters/eu/west/config.yaml", "name: west\n")]
 #[case::list("clusters/west/config.yaml", "- name: west\n- name: north\n")]
 fn every_cluster_of_a_files_generator_is_an_environment(#[case] file: &str, #[case] config: &str) {
@@ -284,18 +292,16 @@ fn a_container_that_uses_an_anchor_gets_its_own_block(#[case] of_log: &str, #[ca
 }
 
 #[rstest]
-#[case::example("chart/examples/config.yaml", "listen: 8080\n", "", true)]
-#[case::key_of_the_chart("chart/examples/config.yaml", "resources: {}\n", "", false)]
-#[case::named_like_an_environment("chart/envs/eu.yaml", "listen: 8080\n", "", false)]
-#[case::named_by_a_script("chart/eu.yaml", "listen: 8080\n", "helm upgrade eu chart -f chart/eu.yaml\n", false)]
+#[case::example("chart/examples/config.yaml", "listen: 8080\n", true)]
+#[case::key_of_the_chart("chart/examples/config.yaml", "resources: {}\n", false)]
+#[case::named_like_an_environment("chart/envs/eu.yaml", "listen: 8080\n", true)]
 #[ignore = "needs helm"]
 fn a_file_without_a_key_of_the_chart_is_no_environment(
     #[case] file: &str,
     #[case] text: &str,
-    #[case] script: &str,
     #[case] is_edited: bool,
 ) {
-    let tree = installed(&[(file, text), ("deploy.sh", script)], "{}");
+    let tree = installed(&[(file, text)], "{}");
     assert_eq!(tree.place().is_ok(), is_edited, "{:?}", tree.place());
 }
 

@@ -63,8 +63,7 @@ impl MergeRevert<'_> {
                 "nothing was undone: the values are deployed, but not in {branch} as last fetched. To undo a merge:"
             )
         };
-        let deliveries =
-            workloads.into_iter().map(|(workload, change)| (workload, delivery_of_revert(change))).collect();
+        let deliveries = workloads.into_iter().map(|(workload, change)| (workload, change.delivery)).collect();
         self.print_commands(&heading, &range.to_string(), deliveries, None).await
     }
 
@@ -138,10 +137,4 @@ impl MergeRevert<'_> {
 
 fn is_left_to_restore(change: &MergedChange) -> bool {
     !change.values.revert(&Health::default()).is_empty()
-}
-
-fn delivery_of_revert(MergedChange { values, delivery, .. }: MergedChange) -> Delivery {
-    let revert = values.revert(&Health::default());
-    let only_removes = revert.restored.is_empty() && !revert.rejected.is_empty();
-    if only_removes { Delivery { method: delivery.method.for_removal(), ..delivery } } else { delivery }
 }

@@ -138,6 +138,7 @@ impl Survey {
                 *reading = Reading::Unreadable(problem);
             }
             (Identity::Certain | Identity::Ambiguous(_), _) => {}
+            (Identity::Follower { .. }, _) => *reading = Reading::Absent,
             (Identity::Namesake, _) => {
                 let name = workload.label(true);
                 reader

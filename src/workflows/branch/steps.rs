@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cli::environment::working_directory;
-use crate::core::model::suggestion::{Program, Suggestion, from_git};
+use crate::core::model::suggestion::{Suggestion, from_git};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::review::steps::{LoopFacts, LoopStep, Route};
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::shell::Shell;
-use crate::render::term::text::{file_list_word, refspec_word, shell_quote};
+use crate::render::term::text::{refspec_word, shell_quote};
 use crate::repository::committed::Delivery;
 use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::forge::can_be_github;
@@ -18,6 +18,9 @@ use crate::repository::git::Git;
 
 /// The default of `--hold-timeout`. After a health check, the deploy gets as long again.
 const HOLD_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// What stands for the user's deploy command in a suggestion. `adopt` refuses to run it.
+pub(crate) const DEPLOY_PLACEHOLDER: &str = "YOUR_DEPLOY_COMMAND";
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
 pub(crate) struct WorkTree {
@@ -32,8 +35,34 @@ pub(crate) struct WorkTree {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DeployStep {
     Command(String),
-    /// A description, if the command is not known.
+    /// Their own command, which kapr does not know.
+    Usual,
+    /// A description of what is no command.
     Instruction(String),
+}
+
+impl DeployStep {
+    pub(crate) fn of(method: &DeployMethod) -> Self {
+        let DeployMethod::Sync(revisions) = method else { return Self::Usual };
+        let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        Self::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
+    }
+
+    /// The step as it is taken without `adopt`.
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::Command(text) | Self::Instruction(text) => text.clone(),
+            Self::Usual => "deploy the commit with your usual command".to_owned(),
+        }
+    }
+}
+
+/// `duty`: what the command does.
+pub(crate) fn explain_placeholder(duty: &str) -> [String; 2] {
+    [
+        format!("Replace {DEPLOY_PLACEHOLDER} with the command that {duty},"),
+        "including all variables and images that your pipeline sets.".to_owned(),
+    ]
 }
 
 /// The commands that select the workloads of a branch.
@@ -99,53 +128,14 @@ impl WorkTree {
         if self.current_dir == self.root { "git".to_owned() } else { format!("git -C {}", self.shell_path("")) }
     }
 
-    /// A path in the work tree as a shell word.
+    /// A path in the work tree as a shell word. It is relative if it is below the current directory.
     pub(crate) fn shell_path(&self, path: &str) -> String {
-        shell_quote(&self.path_for_user(path))
-    }
-
-    /// Relative if it is below the current directory.
-    fn path_for_user(&self, path: &str) -> String {
         let absolute = self.root.join(path);
         let path = match absolute.strip_prefix(&self.current_dir) {
             Ok(relative) => Path::new(".").join(relative),
             Err(_) => absolute.clone(),
         };
-        path.components().as_path().to_string_lossy().into_owned()
-    }
-
-    fn file_flag(&self, path: &str) -> String {
-        format!("-f {}", file_list_word(&self.path_for_user(path)))
-    }
-
-    pub(crate) fn deploy_step(&self, method: &DeployMethod, namespace: &str) -> DeployStep {
-        match method {
-            DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
-                let source =
-                    if *is_kustomization { format!("-k {}", self.shell_path(path)) } else { self.file_flag(path) };
-                let apply = Suggestion::kubectl("apply").operand(source);
-                let apply = if *needs_namespace { apply.in_namespace(namespace) } else { apply };
-                DeployStep::Command(self.flags.show(apply))
-            }
-            DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
-                let (release, namespace) = (shell_quote(release), shell_quote(namespace));
-                let chart = self.shell_path(chart);
-                let files: Vec<_> = values_files.iter().map(|file| format!(" {}", self.file_flag(file))).collect();
-                let upgrade = Suggestion::of(Program::Helm, "upgrade").operand(release).operand(chart);
-                // `--reset-then-reuse-values` merges values in the order that the edit was verified with: the chart's
-                // defaults, the installed values, then the files.
-                let upgrade = upgrade.in_namespace(&namespace).with_flags(" --reset-then-reuse-values");
-                DeployStep::Command(self.flags.show(upgrade.with_flags(&files.concat())))
-            }
-            DeployMethod::Sync(revisions) => {
-                let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-                DeployStep::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
-            }
-            DeployMethod::SetsImage(image) => {
-                DeployStep::Instruction(format!("deploy the commit with your usual command: {image}"))
-            }
-            DeployMethod::Unknown => DeployStep::Instruction("deploy the commit with your usual command".to_owned()),
-        }
+        shell_quote(&path.components().as_path().to_string_lossy())
     }
 }
 
@@ -206,23 +196,25 @@ impl StepPrinter<'_> {
 
     /// The other branch may move on at any time, so each deploy first pulls it, within the same command.
     fn merge_pull_request(&self) -> Vec<String> {
-        let UnsyncedDeploys { commands, instructions } = self.unsynced_deploys();
+        let deploys = self.unsynced_deploys();
         let update = self.base.as_ref().map(|base| self.switch_and_pull(base));
-        let deploy = update.iter().chain(&commands).cloned().reduce(|first, next| Shell::NATIVE.chain(&first, &next));
         let merge = self.merge_command();
+        let needs_only_command = deploys == [DeployStep::Usual];
 
-        let mut lines = match (self.adopt(), merge) {
-            (None, merge) => vec![merge.unwrap_or_else(|| "merge the pull request".to_owned())],
-            (Some(adopt), Some(merge)) if instructions.is_empty() && commands.is_empty() => {
-                vec![format!("{adopt} -- {merge}")]
+        let mut lines = match (self.adopt(), merge, &update) {
+            (None, merge, _) => vec![merge.unwrap_or_else(|| "merge the pull request".to_owned())],
+            (Some(adopt), Some(merge), _) if deploys.is_empty() => vec![format!("{adopt} -- {merge}")],
+            (Some(adopt), Some(merge), Some(update)) if needs_only_command => {
+                let script = Shell::NATIVE.chain(&Shell::NATIVE.chain(&merge, update), DEPLOY_PLACEHOLDER);
+                let held = format!("{adopt} -- {}", Shell::NATIVE.script(&script));
+                return [held].into_iter().chain(explain_placeholder("deploys this checkout")).collect();
             }
-            (Some(adopt), Some(merge)) if instructions.is_empty() && update.is_some() => {
-                let script = Shell::NATIVE.chain(&merge, &deploy.unwrap_or_default());
-                return vec![format!("{adopt} -- {}", Shell::NATIVE.script(&script))];
+            (Some(adopt), ..) if needs_only_command => {
+                let held = format!("{adopt} -- {DEPLOY_PLACEHOLDER}");
+                return [held].into_iter().chain(explain_placeholder("merges and deploys")).collect();
             }
-            (Some(adopt), _) => {
-                let is_synced = instructions.is_empty() && commands.is_empty();
-                let then = match (is_synced, &deploy) {
+            (Some(adopt), ..) => {
+                let then = match (deploys.is_empty(), &update) {
                     (true, None) => "",
                     (true, Some(_)) => "; then:",
                     (false, _) => " and deploy in another terminal:",
@@ -230,8 +222,8 @@ impl StepPrinter<'_> {
                 vec![format!("{adopt} --hold"), format!("while that waits, merge the pull request{then}")]
             }
         };
-        lines.extend(deploy);
-        lines.extend(instructions);
+        lines.extend(update);
+        lines.extend(deploys.iter().map(DeployStep::text));
         lines
     }
 
@@ -240,8 +232,11 @@ impl StepPrinter<'_> {
         let git = self.tree.git();
         let remote = shell_quote(&self.tree.remote);
         let base = refspec_word(self.base.as_deref().unwrap_or(HEAD));
-        let UnsyncedDeploys { commands, instructions } = self.unsynced_deploys();
-        let then = if commands.is_empty() { String::new() } else { format!(", and deploy from {base}") };
+        let adopt = self.adopt();
+        let mut deploys = self.unsynced_deploys();
+        let has_placeholder = adopt.is_some() && deploys.contains(&DeployStep::Usual);
+        deploys.retain(|step| !has_placeholder || *step != DeployStep::Usual);
+        let then = if has_placeholder { format!(", and deploy from {base}") } else { String::new() };
 
         // If the last push is refused, the pushed branch must still be the one that `adopt` reads.
         let update = format!("{git} push --force-with-lease {remote} {}", refspec_word(&self.branch));
@@ -249,13 +244,15 @@ impl StepPrinter<'_> {
             Some(format!("{git} pull --rebase --autostash {remote} {base}")),
             (!self.is_detached).then_some(update),
             Some(format!("{git} push {remote} HEAD:{base}")),
+            has_placeholder.then(|| DEPLOY_PLACEHOLDER.to_owned()),
         ];
-        let script =
-            merge.into_iter().flatten().chain(commands).reduce(|first, next| Shell::NATIVE.chain(&first, &next));
+        let script = merge.into_iter().flatten().reduce(|first, next| Shell::NATIVE.chain(&first, &next));
         let script = script.unwrap_or_default();
 
-        let held = self.adopt().map(|adopt| format!("{adopt} -- {}", Shell::NATIVE.script(&script)));
-        let others = instructions.into_iter().map(|instruction| format!("while that waits, {instruction}"));
+        let when = if adopt.is_some() { "while that waits," } else { "then" };
+        let held = adopt.map(|adopt| format!("{adopt} -- {}", Shell::NATIVE.script(&script)));
+        let explanation = has_placeholder.then(|| explain_placeholder("deploys this checkout")).into_iter().flatten();
+        let others = explanation.chain(deploys.iter().map(|step| format!("{when} {}", step.text())));
         let if_protected = [
             format!("If {base} is protected, open a pull request, and let adopt run the"),
             format!("command that merges it instead{then}."),
@@ -290,32 +287,17 @@ impl StepPrinter<'_> {
         (tree.can_be_github && knows_branch).then_some(merge)
     }
 
-    fn unsynced_deploys(&self) -> UnsyncedDeploys {
+    /// What deploys the workloads that the merge does not reach by itself.
+    fn unsynced_deploys(&self) -> Vec<DeployStep> {
         let is_merged = |revision: &String| revision == HEAD || Some(revision) == self.base.as_ref();
         let unsynced = self.deliveries.iter().filter(|(_, delivery)| {
             !matches!(&delivery.method, DeployMethod::Sync(revisions) if revisions.iter().any(is_merged))
         });
-        let steps = unsynced.map(|(workload, delivery)| self.tree.deploy_step(&delivery.method, &workload.namespace));
-
-        let mut deploys = UnsyncedDeploys::default();
-        for step in steps.collect::<BTreeSet<_>>() {
-            match step {
-                DeployStep::Command(command) => deploys.commands.push(command),
-                DeployStep::Instruction(instruction) => deploys.instructions.push(instruction),
-            }
-        }
-        deploys
+        Vec::from_iter(unsynced.map(|(_, delivery)| DeployStep::of(&delivery.method)).collect::<BTreeSet<_>>())
     }
 
     fn switch_and_pull(&self, branch: &str) -> String {
         let git = self.tree.git();
         Shell::NATIVE.chain(&format!("{git} switch {}", shell_quote(branch)), &format!("{git} pull --ff-only"))
     }
-}
-
-/// What deploys the workloads that the merge does not reach by itself.
-#[derive(Default)]
-struct UnsyncedDeploys {
-    commands: Vec<String>,
-    instructions: Vec<String>,
 }

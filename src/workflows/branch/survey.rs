@@ -232,7 +232,7 @@ impl Survey {
                     review = Some(Review::with_unknown_revision(review, revision));
                 }
                 if let Some(review) = &mut review {
-                    review.has_other_image = source.delivery.method.other_image().is_some();
+                    review.has_other_image = source.delivery.other_image.is_some();
                 }
                 self.touched.push(Touched { workload, source, review });
             }

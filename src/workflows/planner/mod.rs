@@ -1,6 +1,7 @@
 //! Plans an edit: reads the workload's owner from the cluster, then searches the repository on a blocking thread.
 
 mod answers;
+mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,8 +10,6 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use crate::cli::environment::signals::Signals;
 use crate::cli::session::Session;
-use crate::cluster::gitops;
-use crate::cluster::resources::namespaces;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::operator_owner::OperatorOwner;
@@ -21,7 +20,7 @@ use crate::repository::error::{PlacementError, Sharer};
 use crate::repository::files::{Edits, Files};
 use crate::repository::git::Git;
 use crate::repository::git_marks::MarkedFile;
-use crate::repository::live::{LiveSource, OtherRelease};
+use crate::repository::live::LiveSource;
 use crate::repository::{
     Advice, Naming, Placement, PlacementOptions, PredictedRender, Renderer, Repository, Request, SchemaCheck, TakeOut,
     Tools, Undone,
@@ -42,8 +41,7 @@ pub(crate) struct Planner {
     clone: LocalClone,
     /// Set if the custom resource of an operator is edited in place of its workload.
     custom_resources: Option<Arc<AsyncMutex<CustomResources>>>,
-    /// By the namespace for which they were listed.
-    installed: Arc<AsyncMutex<BTreeMap<String, gitops::InstalledReleases>>>,
+    listed: Arc<AsyncMutex<readers::Listed>>,
     /// The files that are modified or untracked.
     pub dirty: Vec<String>,
     /// The files whose changes a mark would hide from git.
@@ -100,7 +98,7 @@ impl Planner {
             tools,
             clone,
             custom_resources: None,
-            installed: Arc::default(),
+            listed: Arc::default(),
             dirty,
             marked,
         })
@@ -224,7 +222,7 @@ impl Planner {
         Ok(Sources { own, of_operator })
     }
 
-    /// Places again if another installed release may read an edited file. Most edits need no list of the releases.
+    /// Places again if the cluster shows another reader of an edited file. Most edits need no search for those.
     async fn place_in(
         &self,
         session: &Session,
@@ -239,48 +237,20 @@ impl Planner {
                 result = self.search(live.clone(), recommendation, signals).await?;
             }
         }
-        let placement = match result {
-            Ok(placement) if !placement.values_files.is_empty() => placement,
-            result => return Ok(result),
-        };
 
-        let reading = self.other_readers(session, &recommendation.workload, &live, &placement);
-        let readers = signals.interruptible("interrupted", Box::pin(reading)).await?;
-        if readers.is_empty() {
-            return Ok(Ok(placement));
-        }
-        live.other_releases = readers;
-        self.search(live, recommendation, signals).await
-    }
-
-    async fn other_readers(
-        &self,
-        session: &Session,
-        workload: &WorkloadRef,
-        live: &LiveSource,
-        placement: &Placement,
-    ) -> Vec<OtherRelease> {
-        let connection = &session.connection;
-        let mut installed = self.installed.lock().await;
-        if !installed.contains_key(&workload.namespace) {
-            let listed = gitops::release_values(connection, &workload.namespace, installed.values().next()).await;
-            installed.insert(workload.namespace.clone(), listed);
-        }
-
-        let possible = {
-            let repository = self.repository.lock().unwrap_or_else(PoisonError::into_inner);
-            repository.possible_readers(workload, live, placement, &installed[&workload.namespace].releases)
-        };
-        let mut readers = Vec::new();
-        for values in possible {
-            // Its release is being deleted, and will never be upgraded.
-            if namespaces::is_terminating(&connection.read, &values.namespace).await {
-                continue;
+        // The next place may have readers of its own.
+        while let Ok(placement) = &result {
+            let adding = self.add_readers(session, &recommendation.workload, &mut live, placement, signals);
+            if !signals.interruptible("interrupted", Box::pin(adding)).await?? {
+                break;
             }
-            let release = gitops::helm_release(connection, &values.namespace, &values.name).await.unwrap_or_default();
-            readers.push(OtherRelease { values: values.clone(), release });
+            result = self.search(live.clone(), recommendation, signals).await?;
         }
-        readers
+
+        Ok(result.and_then(|mut placement| match placement.question.take() {
+            Some(question) => Err(Box::new(Refusal { error: question.into(), advice: Advice::default() })),
+            None => Ok(placement),
+        }))
     }
 
     async fn search(

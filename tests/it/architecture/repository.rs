@@ -14,8 +14,8 @@ fn an_edit_receives_its_source_and_its_readers() {
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| source.layer() == Some("repository")) {
         let is_edit = source.path.starts_with("src/repository/edit");
-        // The first two find the candidate sources, and the third only follows a script's path to the edited file.
-        let may_list = ["discovery", "identify", "consumers", "readers", "tests"]
+        // The first two find the candidate sources.
+        let may_list = ["discovery", "identify", "readers", "tests"]
             .iter()
             .any(|folder| source.path.starts_with(Path::new("src/repository").join(folder)));
 

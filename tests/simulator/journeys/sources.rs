@@ -33,3 +33,18 @@ async fn the_printed_command_answers_once() {
     assert_eq!(journey.shop.git("diff --name-only main"), ".kapr.yaml\nprod/web.yaml\n");
     assert_snapshot!(journey.transcript());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_variable_namespace_is_confirmed_once() {
+    let manifest = web().replace("namespace: shop", "namespace: $NAMESPACE");
+    let mut journey = Journey::of(World::new().repository().file("web.yaml", &manifest)).await;
+    journey.apply("The pipeline fills in the namespace.", &web()).await;
+    journey.git("switch -c resize");
+    journey.recommend(&["web requests.cpu=50m"]);
+
+    journey.kapr("commit -f shop.yaml --yes", 7).await;
+    journey.kapr("commit deployment/web -n shop --from git --file web.yaml --force --yes", 0).await;
+    journey.kapr("commit -f shop.yaml --strict --yes", 0).await;
+    journey.kapr("adopt -n shop --from git --yes -- YOUR_DEPLOY_COMMAND", 2).await;
+    assert_snapshot!(journey.transcript());
+}

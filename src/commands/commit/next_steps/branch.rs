@@ -115,7 +115,10 @@ impl CommitBranch {
         let stage = if needs_canary { BranchStage::NeedsCanary } else { BranchStage::Ready };
         let synced = self.synced(items.iter().map(|item| item.deploy)).into_iter().find(|revision| *revision != HEAD);
         let deliveries = items.iter().filter(|item| item.awaits_deploy() || item.is_revert).map(|item| {
-            (item.workload.clone(), Delivery { method: item.deploy.clone(), health_check: item.health_check })
+            (
+                item.workload.clone(),
+                Delivery { method: item.deploy.clone(), other_image: None, health_check: item.health_check },
+            )
         });
 
         let base = synced.or(self.default_branch.as_deref());

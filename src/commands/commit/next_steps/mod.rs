@@ -26,7 +26,7 @@ use crate::repository::deploy::{DeployMethod, HEAD};
 use crate::repository::git::Git;
 use crate::repository::git_commits::USUAL_DEFAULT_BRANCHES;
 use crate::repository::git_history::LogEntry;
-use crate::workflows::branch::steps::{DeployStep, WorkTree};
+use crate::workflows::branch::steps::{DEPLOY_PLACEHOLDER, DeployStep, WorkTree, explain_placeholder};
 use crate::workflows::recommendations::reusable_files;
 use crate::workflows::validated_values::WorkloadState;
 
@@ -258,10 +258,7 @@ impl CommitBranch {
     fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a CommittedWorkload<'a>>) -> Vec<String> {
         let mut by_deploy = BTreeMap::<_, Vec<_>>::new();
         for item in items {
-            by_deploy
-                .entry(self.tree.deploy_step(item.deploy, &item.workload.namespace))
-                .or_default()
-                .extend(item.needs_adopt.then_some(item.workload));
+            by_deploy.entry(DeployStep::of(item.deploy)).or_default().extend(item.needs_adopt.then_some(item.workload));
         }
         let steps =
             by_deploy.iter().flat_map(|(deploy, workloads)| self.adopt_steps(workloads, deploy, by_deploy.len() == 1));
@@ -302,12 +299,15 @@ fn branch_name(items: &[CommittedWorkload<'_>]) -> String {
 
 /// The steps that deploy while this `adopt` holds the workloads.
 fn held_steps(adopt: Option<&str>, deploy: &DeployStep) -> Vec<String> {
-    let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
     match (deploy, adopt) {
-        (_, None) => vec![text.clone()],
-        (DeployStep::Command(_), Some(adopt)) => vec![format!("{adopt} -- {text}")],
+        (_, None) => vec![deploy.text()],
+        (DeployStep::Command(text), Some(adopt)) => vec![format!("{adopt} -- {text}")],
+        (DeployStep::Usual, Some(adopt)) => {
+            let held = format!("{adopt} -- {DEPLOY_PLACEHOLDER}");
+            [held].into_iter().chain(explain_placeholder("deploys this checkout")).collect()
+        }
         // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
-        (DeployStep::Instruction(_), Some(adopt)) => vec![
+        (DeployStep::Instruction(text), Some(adopt)) => vec![
             "in a separate terminal:".to_owned(),
             format!("  {adopt} --hold"),
             "while the workloads are held:".to_owned(),

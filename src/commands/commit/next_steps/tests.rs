@@ -68,12 +68,11 @@ fn only_a_synced_branch_is_deployed_by_a_push(#[case] branch: Option<&str>, #[ca
 #[rstest]
 fn nothing_is_pushed_without_a_remote(#[values(Some("main"), Some("resize"), None)] branch: Option<&str>) {
     let checkout = CommitBranch { has_remote: false, ..checkout("/src/shop", branch) };
-    let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
     let want = [
         "the repository has no remote, so the commits are only local",
-        "kubectl kapr adopt deployment/web -n shop -- kubectl apply -k .",
+        "kubectl kapr adopt deployment/web -n shop -- YOUR_DEPLOY_COMMAND",
     ];
-    assert_eq!(steps_in(&checkout, &deploy, &["shop"]), want);
+    assert_eq!(steps_in(&checkout, &DeployMethod::Unknown, &["shop"])[..2], want);
 }
 
 #[test]
@@ -90,59 +89,19 @@ fn a_pull_request_is_merged_in_the_work_tree() {
     assert_eq!(steps("/src", Some("resize"), &sync("prod"), &["shop"])[..6], want);
 }
 
-#[rstest]
-#[case::file(
-        DeployMethod::KubectlApply { path: "my apps/web.yaml".into(), is_kustomization: false, needs_namespace: true },
-        "-- kubectl apply -f './my apps/web.yaml' -n shop"
-    )]
-#[case::kustomization_at_the_root(
-        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
-        "-- kubectl apply -k ."
-    )]
-#[case::release(
-        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
-        "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
-    )]
-fn a_deploy_command_is_complete_and_follows_the_push(#[case] deploy: DeployMethod, #[case] want: &str) {
-    let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
-    assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
-}
-
-#[rstest]
-#[case::kubectl(
-        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
-        "kubectl apply --context 'a b' -k ."
-    )]
-#[case::helm(
-        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec![] },
-        "helm upgrade --kube-context 'a b' web ./chart -n ops --reset-then-reuse-values"
-    )]
-fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[case] want: &str) {
-    let mut checkout = checkout("/src/shop", Some("main"));
-    checkout.tree.flags = ConnectionFlags::new(Some("a b".to_owned()), Vec::new());
-    let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
-    assert_eq!(steps_in(&checkout, &deploy, &["shop"])[1], want);
+#[test]
+fn all_namespaces_are_held_around_the_users_own_command() {
+    let want = ["git -C /src/shop push", "kubectl kapr adopt a/deployment/web b/deployment/web -- YOUR_DEPLOY_COMMAND"];
+    assert_eq!(steps("/src/shop/docs", Some("main"), &DeployMethod::Unknown, &["a", "b"])[..2], want);
 }
 
 #[test]
-fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
-    let deploy =
-        DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
-    let want = [
-        "git -C /src/shop push",
-        "kubectl kapr adopt a/deployment/web b/deployment/web -- kubectl apply -f /src/shop/all.yaml",
-    ];
-    assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
-}
-
-#[rstest]
-#[case::unknown(DeployMethod::Unknown, "  deploy the commit with your usual command")]
-#[case::tag(sync("v1.4.0"), "  make the cluster sync the commit; it syncs v1.4.0")]
-fn a_workload_that_the_push_does_not_deploy_is_held(#[case] deploy: DeployMethod, #[case] want: &str) {
-    let steps = steps("/src/shop", Some("main"), &deploy, &["shop"]);
+fn a_workload_that_syncs_a_tag_is_held() {
+    let steps = steps("/src/shop", Some("main"), &sync("v1.4.0"), &["shop"]);
+    let hold = "  kubectl kapr adopt deployment/web -n shop --hold";
     assert_eq!(
         [&steps[0], &steps[2], &steps[4]],
-        ["git push", "  kubectl kapr adopt deployment/web -n shop --hold", want]
+        ["git push", hold, "  make the cluster sync the commit; it syncs v1.4.0"]
     );
 }
 
@@ -186,20 +145,15 @@ fn a_file_stands_only_for_exactly_its_workloads(#[case] committed: &[&str], #[ca
 #[rstest]
 #[case::github(true, &[
     "kubectl kapr adopt -n shop --from git -- sh -c 'gh pr merge resize --squash --match-head-commit \"$(git rev-parse HEAD)\" && \
-     git switch main && git pull --ff-only && kubectl apply -k .'",
+     git switch main && git pull --ff-only && YOUR_DEPLOY_COMMAND'",
 ])]
-#[case::another_forge(false, &[
-    "kubectl kapr adopt -n shop --from git --hold",
-    "while that waits, merge the pull request and deploy in another terminal:",
-    "git switch main && git pull --ff-only && kubectl apply -k .",
-])]
+#[case::another_forge(false, &["kubectl kapr adopt -n shop --from git -- YOUR_DEPLOY_COMMAND"])]
 fn what_nothing_syncs_is_deployed_from_the_result_of_the_merge(#[case] can_be_github: bool, #[case] want: &[&str]) {
     let mut checkout = CommitBranch { is_readable: true, ..checkout("/src/shop", Some("resize")) };
     checkout.tree.can_be_github = can_be_github;
-    let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
 
-    let steps = steps_in(&checkout, &deploy, &["shop"]);
-    assert_eq!(steps[5..steps.len() - 1], *want);
+    let steps = steps_in(&checkout, &DeployMethod::Unknown, &["shop"]);
+    assert_eq!(steps[5..6], *want);
 }
 
 #[rstest]

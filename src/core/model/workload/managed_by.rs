@@ -104,6 +104,8 @@ impl Deployer {
 pub struct ReleaseValues {
     pub name: String,
     pub namespace: String,
+    /// The name of its chart.
+    pub chart: String,
     pub values: Value,
     pub deployed_at: Option<jiff::Timestamp>,
     /// A Flux `HelmRelease` has installed it.

@@ -332,7 +332,7 @@ impl BranchReader {
         self.with_commit(&self.head, move |committed| {
             let delivery = committed.delivery(&query, &head, &deployed.changed);
             let other_image =
-                delivery.method.other_image().filter(|_| !values.changes_template()).map(OtherImage::warning);
+                delivery.other_image.as_ref().filter(|_| !values.changes_template()).map(OtherImage::warning);
             let unchecked_parts = committed.unchecked_parts(&query, &head);
             Box::new(BranchSource {
                 shared_with,

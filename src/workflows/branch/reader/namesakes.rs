@@ -36,6 +36,10 @@ pub(crate) enum Identity {
     Certain,
     /// The source belongs to a workload in another namespace.
     Namesake,
+    /// It is declared to get the values of its namesake in that namespace.
+    Follower {
+        leader: String,
+    },
     Ambiguous(Problem),
 }
 
@@ -85,6 +89,9 @@ impl BranchReader {
         if chosen.includes(workload) || workload.kind.is_custom() {
             return Ok(Identity::Certain);
         }
+        if let Some(leader) = Box::pin(self.leader(workload)).await? {
+            return Ok(Identity::Follower { leader });
+        }
         if chosen.namespace.is_some() {
             return Ok(if self.is_matched_by_name(workload).await? { Identity::Namesake } else { Identity::Certain });
         }
@@ -100,6 +107,9 @@ impl BranchReader {
 
         let mut namespaces = BTreeSet::from([workload.namespace.as_str()]);
         for other in others {
+            if Box::pin(self.leader(other)).await?.is_some() {
+                continue;
+            }
             let has_better_claim = if self.is_matched_by_name(other).await? {
                 namespaces.insert(&other.namespace);
                 chosen.includes(other) || (!chosen.needs_each_run && Box::pin(self.has_run_of_branch(other)).await?)
@@ -116,6 +126,23 @@ impl BranchReader {
         } else {
             Identity::Ambiguous(Problem::of_namesakes(&namespaces))
         })
+    }
+
+    /// The namespace that the workload's own is declared to follow, if the namesake there has the same files.
+    async fn leader(&self, workload: &WorkloadRef) -> CommandResult<Option<String>> {
+        let Ok(query) = self.query(workload).await? else { return Ok(None) };
+        for namespace in self.with_commit(&self.head, move |head| head.leaders(&query)).await? {
+            let leader = WorkloadRef { namespace, ..workload.clone() };
+            if self.session.cluster.manifest(&leader).await?.is_none() {
+                continue;
+            }
+
+            let Some(theirs) = Box::pin(self.defining_files(&leader)).await? else { continue };
+            if Box::pin(self.defining_files(workload)).await?.is_none_or(|own| own.is_superset(&theirs)) {
+                return Ok(Some(leader.namespace));
+            }
+        }
+        Ok(None)
     }
 
     async fn defining_files(&self, workload: &WorkloadRef) -> CommandResult<Option<BTreeSet<String>>> {

@@ -161,7 +161,6 @@ async fn unusual_paths_and_line_ends_on_a_detached_head() {
 
     let done = from_outside(&shop, "the apps", "commit deploy web --yes").await.succeeds();
     assert!(done.stderr.contains("next  git -C './a b' push origin HEAD:refs/heads/kapr-"), "{done:?}");
-    assert!(done.stderr.contains("kubectl apply -f './a b/the apps/[web] *.yaml'\n"), "{done:?}");
     assert_eq!(shop.read(path), old.replace("100m", "150m"));
     assert_eq!(shop.read("built/web.yaml"), built);
 }
@@ -190,8 +189,7 @@ async fn a_new_patch_and_new_settings_are_part_of_their_commits() {
     shop.edit("base/web.yaml", "  namespace: shop\n", "");
     shop.push_all();
 
-    let done = from_outside(&shop, "", COMMIT).await.succeeds();
-    assert!(done.stderr.ends_with("-- kubectl apply -k ./clone/prod\n"), "{done:?}");
+    from_outside(&shop, "", COMMIT).await.succeeds();
     assert_eq!(files_of_last_commit(&shop), "prod/kustomization.yaml\nprod/web-resources.yaml\n");
     assert_eq!(uncommitted(&shop), "");
 

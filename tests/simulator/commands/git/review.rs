@@ -71,9 +71,7 @@ async fn without_an_owner_the_next_steps_read_the_branch_and_deploy_the_merge() 
 
     let commit = shop.launch().reading(&shop.read("shop.yaml")).spawn("commit -f - --yes");
     let steps = "git pull --ff-only kubectl kapr rollout -n shop --from git --verify --keep-going \
-                 kubectl kapr adopt -n shop --from git --hold \
-                 while that waits, merge the pull request and deploy in another terminal: \
-                 git switch main && git pull --ff-only && kubectl apply -f ./web.yaml";
+                 kubectl kapr adopt -n shop --from git -- YOUR_DEPLOY_COMMAND";
     let output = commit.end().await.succeeds();
     assert_says(&output, &[steps]);
     assert!(!output.stdout.contains("git pull"), "{output:?}");

@@ -46,15 +46,16 @@ impl Suggestion {
     fn parse(line: &str) -> Option<Self> {
         if let Some(command) = line.strip_prefix("kubectl kapr ") {
             let is_read_only = READ_ONLY.iter().any(|verb| command.starts_with(verb));
+            let command = command.replace("YOUR_DEPLOY_COMMAND", "sync");
             let command =
-                command.strip_suffix(" --hold").map_or_else(|| command.to_owned(), |adopt| format!("{adopt} -- sync"));
+                command.strip_suffix(" --hold").map_or_else(|| command.clone(), |adopt| format!("{adopt} -- sync"));
             return (!is_read_only).then_some(Self::Kapr(command));
         }
 
         if line.starts_with("git ") && line.split(' ').any(|word| word == "push") {
             return Some(Self::Push);
         }
-        let deploys = ["kubectl apply", "deploy the commit", "make the cluster sync"];
+        let deploys = ["deploy the commit", "make the cluster sync"];
         deploys.iter().any(|start| line.starts_with(start)).then_some(Self::Deploy)
     }
 

@@ -4,20 +4,11 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Output {
     Redirection,
-    /// The value of an output flag or key.
+    /// The value of an output flag.
     Argument,
 }
 
 impl Output {
-    /// For any command or configuration.
-    pub(super) fn after(word: &str) -> Option<Self> {
-        match word {
-            ">" => Some(Self::Redirection),
-            "-o" | "-O" | "--out" | "dest:" | "output:" => Some(Self::Argument),
-            _ => word.starts_with("--output").then_some(Self::Argument),
-        }
-    }
-
     /// For a generator of manifests. Every file below its output counts as generated, so only its exact flags do.
     pub(super) fn of_generator_after(word: &str) -> Option<Self> {
         let is_flag = ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&word);
@@ -25,7 +16,7 @@ impl Output {
     }
 
     pub(super) fn redirection_after(word: &str) -> Option<Self> {
-        Self::after(word).filter(|output| *output == Self::Redirection)
+        (word == ">").then_some(Self::Redirection)
     }
 
     /// A redirection cannot write a directory.

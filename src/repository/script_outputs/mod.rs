@@ -1,13 +1,18 @@
 //! An index of the paths that shell scripts write. It also covers a file that an edit would create, and one far below
 //! the output directory of a generator.
 
+mod syntax;
+
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::output_syntax::{Output, is_download, separate_redirections, split_at_redirection};
-use crate::repository::files::{Snapshot, ancestors, base_name, child, folder, is_yaml, join};
+use self::syntax::{Output, is_download, separate_redirections, split_at_redirection};
+use crate::repository::files::{Files, Snapshot, ancestors, base_name, child, folder, is_yaml, join};
+
+/// A larger file is data.
+const MAX_BYTES: usize = 1 << 20;
 
 static VARIABLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$(?:\{[^}]*\}|\([^)]*\)|\w+)").expect("the pattern is valid"));
@@ -24,11 +29,11 @@ pub(crate) struct ScriptOutputs {
 }
 
 impl ScriptOutputs {
-    /// `scripts`: the name and text of each.
-    pub(super) fn scan<'a>(scripts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+    pub(crate) fn read(files: &Files) -> Self {
         let (mut paths, mut patterns) = (BTreeMap::new(), Vec::new());
         let mut directories = BTreeMap::new();
-        for (script, text) in scripts.filter(|(file, text)| is_shell(file, text)) {
+        for script in files.under("") {
+            let Some(text) = &shell_text(files, script) else { continue };
             for (number, line) in text.lines().enumerate() {
                 // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
                 if line.trim_start().starts_with('#') || is_download(line) {
@@ -72,13 +77,22 @@ fn resolve(script: &str, path: &str) -> impl Iterator<Item = String> {
     [join("", path), join(folder(script), path)].into_iter().flatten()
 }
 
-/// Whether `>` is a redirection in a script.
-fn is_shell(file: &str, text: &str) -> bool {
+/// `None` unless `>` is a redirection in the file.
+fn shell_text(files: &Files, file: &str) -> Option<String> {
     let name = base_name(file).to_lowercase();
-    ["makefile", "justfile", "taskfile.yaml", "taskfile.yml", ".gitlab-ci.yml"].contains(&name.as_str())
-        || matches!(name.rsplit_once('.'), Some((_, "sh" | "bash" | "mk" | "just")))
-        || file.starts_with(".github/workflows/")
-        || text.starts_with("#!") && text.lines().next().is_some_and(|interpreter| interpreter.contains("sh"))
+    let extension = name.rsplit_once('.').map(|(_, extension)| extension);
+    let is_named_so = ["makefile", "justfile", "taskfile.yaml", "taskfile.yml", ".gitlab-ci.yml"].contains(&&*name)
+        || matches!(extension, Some("sh" | "bash" | "mk" | "just"))
+        || file.starts_with(".github/workflows/");
+    let is_own_file = files.link_target(file).is_none() && files.submodule_of(file).is_none();
+    if !is_own_file || !is_named_so && extension.is_some() {
+        return None;
+    }
+
+    let bytes = files.contents(file).ok().filter(|bytes| bytes.len() <= MAX_BYTES)?;
+    let text = String::from_utf8_lossy(&bytes).into_owned();
+    let has_shell = text.lines().next().is_some_and(|first| first.starts_with("#!") && first.contains("sh"));
+    (is_named_so || has_shell).then_some(text)
 }
 
 fn runs_generator(line: &str) -> bool {
