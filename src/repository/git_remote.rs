@@ -6,6 +6,7 @@ use tokio::process::Command;
 
 use super::git::{Git, git_in};
 use super::git_commits::RemoteBranch;
+use crate::cli::environment::{self, Stream};
 use crate::program;
 
 /// With these, a fetch only adds objects. Moving the remote-tracking branch would defeat `git push --force-with-lease`.
@@ -13,9 +14,8 @@ const ONLY_OBJECTS: [&str; 5] =
     ["--refmap=", "--no-write-fetch-head", "--no-tags", "--no-recurse-submodules", "--no-auto-gc"];
 
 /// ssh asks its askpass program in place of the terminal, and that program gives no answer.
-const WITHOUT_PROMPTS: [(&str, &str); 5] = [
+const WITHOUT_PROMPTS: [(&str, &str); 4] = [
     ("GIT_TERMINAL_PROMPT", "0"),
-    ("GIT_ASKPASS", ""),
     ("GCM_INTERACTIVE", "never"),
     ("SSH_ASKPASS", "false"),
     ("SSH_ASKPASS_REQUIRE", "force"),
@@ -50,7 +50,10 @@ impl Git {
 
     async fn ask_remote(&self, subcommand: &str, options: &[&str], remote: &str, name: &str) -> Option<String> {
         let mut command = Command::from(git_in(&self.root));
-        command.args(["-c", "credential.interactive=false"]);
+        // In CI, that program has the login. At a terminal, it may be an editor's, which opens a dialog.
+        if environment::is_terminal(Stream::Stdin) {
+            command.env("GIT_ASKPASS", "").args(["-c", "credential.interactive=false"]);
+        }
         command.arg(subcommand).args(options).args(["--", remote, name]);
         command.envs(WITHOUT_PROMPTS).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         program::shield_from_interrupt(command.as_std_mut());
