@@ -13,7 +13,7 @@ use super::application_set::{expand, is_application_set, patches_sources};
 use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
-use super::renames::{self, Rename};
+use super::renames::{self, KindChange, Rename};
 use crate::core::model::workload::WorkloadKind;
 use crate::manifest::layout::Layout;
 use crate::manifest::path::json_documents;
@@ -78,6 +78,7 @@ pub(crate) struct Catalog {
     /// The keys of `definitions` that may become a kind and name.
     fitting_definitions: Memo<(String, String), Vec<(String, String)>>,
     renames: Vec<Rename>,
+    kind_changes: Vec<KindChange>,
     /// The kustomization files that read a file, directly or through a base. Empty if only Components do.
     readers: BTreeMap<String, Vec<String>>,
     /// The kustomization files that another one includes.
@@ -109,6 +110,7 @@ impl Catalog {
             definitions,
             fitting_definitions: Memo::default(),
             renames: Vec::new(),
+            kind_changes: Vec::new(),
             readers,
             bases,
             owners,
@@ -125,6 +127,7 @@ impl Catalog {
                 let inputs = catalog.inputs(&Build::of_file(file));
                 catalog.bases.extend(inputs.kustomizations.iter().filter(|base| *base != file).cloned());
                 catalog.renames.extend(renames::of_kustomization(&catalog.files, file, text));
+                catalog.kind_changes.extend(renames::kind_changes(&catalog.files, file, text));
                 let reader = (!text.contains("kind: Component")).then(|| file.to_owned());
                 for input in inputs.files.iter().filter(|input| *input != file) {
                     catalog.readers.entry(input.clone()).or_default().extend(reader.clone());
@@ -306,13 +309,16 @@ impl Catalog {
         self.readers(file).filter(|reader| !self.bases.contains(*reader)).map(str::to_owned).collect()
     }
 
-    /// The files that may define an object, allowing for name prefixes, suffixes and patches of the name.
+    /// The files that may define an object, allowing for name prefixes, suffixes and patches of the name or kind.
     pub(crate) fn definitions(&self, kind: &str, name: &str) -> BTreeSet<&str> {
         let is_indexed = WorkloadKind::from_kind(kind).is_some() || ["CronJob", "HelmRelease"].contains(&kind);
         if !is_indexed {
             return self.custom_definitions(kind, name);
         }
-        let fits = |(defined_kind, defined): &(String, String)| defined_kind == kind && may_become(defined, name);
+        let changes = self.kind_changes.iter().filter(|change| change.new == kind);
+        let may_get_kind =
+            |old: &String| old == kind || changes.clone().any(|one| one.old.as_ref().is_none_or(|own| own == old));
+        let fits = |(defined_kind, defined): &(String, String)| may_get_kind(defined_kind) && may_become(defined, name);
         let keys = self.fitting_definitions.get_or_compute((kind.to_owned(), name.to_owned()), || {
             self.definitions.keys().filter(|key| fits(key)).cloned().collect()
         });

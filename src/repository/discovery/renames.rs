@@ -1,4 +1,4 @@
-//! The names that the JSON patches of a kustomization give to objects.
+//! The names and kinds that the JSON patches of a kustomization give to objects.
 //!
 //! Several applications may include one base with a Deployment `template`, and each replace `/metadata/name`. No
 //! manifest then has the name of the live workload, so the kustomization counts as its definition.
@@ -11,6 +11,7 @@ use crate::repository::files::{Files, folder, join};
 use crate::repository::json::items;
 
 const NAME_POINTER: &str = "/metadata/name";
+const KIND_POINTER: &str = "/kind";
 
 #[derive(Debug)]
 pub(crate) struct Rename {
@@ -20,29 +21,46 @@ pub(crate) struct Rename {
     pub new_name: String,
 }
 
+/// A patch with `allowKindChange`. The manifest of such a workload has the old kind.
+#[derive(Debug)]
+pub(super) struct KindChange {
+    /// `None` if the patch targets any kind.
+    pub old: Option<String>,
+    pub new: String,
+}
+
 pub(super) fn of_kustomization(files: &Files, file: &str, text: &str) -> Vec<Rename> {
+    let renames = writes(files, file, text, NAME_POINTER).into_iter();
+    renames.map(|(kind, new_name)| Rename { kustomization: file.to_owned(), kind, new_name }).collect()
+}
+
+pub(super) fn kind_changes(files: &Files, file: &str, text: &str) -> Vec<KindChange> {
+    writes(files, file, text, KIND_POINTER).into_iter().map(|(old, new)| KindChange { old, new }).collect()
+}
+
+/// For each patch that sets the field, the kind that it targets and the new value.
+fn writes(files: &Files, file: &str, text: &str, pointer: &str) -> Vec<(Option<String>, String)> {
     if !text.contains("target") {
         return Vec::new();
     }
-    let patches = kustomization::read(text).unwrap_or_default().patches;
-    patches.into_iter().filter_map(|entry| of_entry(files, file, entry)).collect()
-}
-
-fn of_entry(files: &Files, file: &str, entry: PatchEntry) -> Option<Rename> {
-    let text = match &entry.source {
-        PatchSource::Inline(text) => text,
-        PatchSource::File(path) => files.text(&join(folder(file), path)?)?,
+    let of_entry = |entry: PatchEntry| {
+        let text = match &entry.source {
+            PatchSource::Inline(text) => text,
+            PatchSource::File(path) => files.text(&join(folder(file), path)?)?,
+        };
+        let patches = text.contains(pointer).then(|| json_documents(text))?;
+        let value = patches.iter().find_map(|patch| written(patch, pointer))?.to_owned();
+        Some((entry.target?.kind, value))
     };
-    if !text.contains(NAME_POINTER) {
-        return None;
-    }
-
-    let new_name = json_documents(text).iter().find_map(new_name)?.to_owned();
-    Some(Rename { kustomization: file.to_owned(), kind: entry.target?.kind, new_name })
+    kustomization::read(text).unwrap_or_default().patches.into_iter().filter_map(of_entry).collect()
 }
 
 /// The name that a JSON patch sets.
 pub(crate) fn new_name(patch: &Value) -> Option<&str> {
+    written(patch, NAME_POINTER)
+}
+
+fn written<'a>(patch: &'a Value, pointer: &str) -> Option<&'a str> {
     let mut writes = items(patch).iter().filter(|operation| operation["op"] != "test");
-    writes.rfind(|operation| operation["path"] == NAME_POINTER)?["value"].as_str()
+    writes.rfind(|operation| operation["path"] == pointer)?["value"].as_str()
 }
