@@ -4,17 +4,18 @@
 
 use kube::api::{Patch, PatchParams, PostParams};
 use serde::Deserialize as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
 use super::json_api::{as_json_patch, core_requests, get_resolved_workload, send_json, workload_requests};
 use super::persist::pod_from_template;
+use super::resources::workloads;
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::pod::PodView;
 use crate::core::model::quota_message::exceeds_quota;
-use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod, TemplateChange};
 use crate::core::record::persist::{OPT_OUT, Probe, TemplateResources};
 
@@ -32,7 +33,7 @@ impl KubeCluster {
         if target.is_empty() || workload.reference.kind.has_immutable_template() {
             return Ok(NextPod::default());
         }
-        let object = get_resolved_workload(&self.read, &workload.reference).await?.unwrap_or_default();
+        let object = self.with_pod_template(&workload.reference).await?;
         let Some(live) = TemplateResources::of(&object) else {
             return Ok(NextPod::unanswered("the pod template cannot be read"));
         };
@@ -52,6 +53,15 @@ impl KubeCluster {
         Ok(NextPod::judge(target, &template, &pod))
     }
 
+    /// The workload, with its pod template at `spec.template`.
+    async fn with_pod_template(&self, workload: &WorkloadRef) -> Result<Value, ClusterError> {
+        if workload.kind != WorkloadKind::CronJob {
+            return Ok(get_resolved_workload(&self.read, workload).await?.unwrap_or_default());
+        }
+        let cron_job = workloads::manifest(&self.read, workload).await?.unwrap_or_default();
+        Ok(json!({"metadata": cron_job["metadata"], "spec": cron_job["spec"]["jobTemplate"]["spec"]}))
+    }
+
     async fn dry_run_template(
         &self,
         workload: &WorkloadView,
@@ -59,6 +69,10 @@ impl KubeCluster {
         template: &TemplateResources,
     ) -> Result<Answer<TemplateResources>, ClusterError> {
         let reference = &workload.reference;
+        // kapr never writes a CronJob, so its roles need not allow that dry run.
+        if reference.kind == WorkloadKind::CronJob {
+            return Ok(Answer::Admitted(template.clone()));
+        }
         if object["spec"]["workloadRef"].is_object() {
             return Ok(Answer::Unavailable("it belongs to another workload (workloadRef)".to_owned()));
         }

@@ -1,6 +1,6 @@
 //! The messages and hints of preflight errors, and the RBAC manifest that follows a permission error.
 
-mod branch;
+pub(crate) mod branch;
 mod helm;
 mod permissions;
 mod values;

@@ -16,6 +16,8 @@ pub(crate) enum Doubt {
     },
     /// The chart was not rendered, and only the live container has resources.
     MayDropPreset,
+    /// The chart was not rendered, and no live amount shows that it reads the edited key.
+    UnprovenKey,
     OwnerSourceNotFound {
         owner: String,
     },
@@ -62,7 +64,10 @@ pub(crate) enum Doubt {
     EnvironmentNotRendered {
         environment: String,
     },
-    OptionalTargetPath,
+    OptionalTargetPath {
+        /// The source has rendered the live resources, so the object does not exist, or changes nothing.
+        is_without_effect: bool,
+    },
     /// Another environment would change, if the edit reaches it.
     MayReadFile {
         reader: String,
@@ -83,6 +88,7 @@ impl Doubt {
         let is_accepted = match self {
             Self::NotRendered { .. }
             | Self::MayDropPreset
+            | Self::UnprovenKey
             | Self::OwnerSourceNotFound { .. }
             | Self::OtherRepository { .. }
             | Self::InstalledValuesUnreadable
@@ -92,7 +98,7 @@ impl Doubt {
             | Self::MayBeOverwritten { .. }
             | Self::UnusedEnvironmentChanges { .. }
             | Self::MayReadFile { .. }
-            | Self::OptionalTargetPath
+            | Self::OptionalTargetPath { .. }
             | Self::EnvironmentNotRendered { .. } => true,
             Self::PluginChangesResources { .. } | Self::UnreadableValuesSetResources => {
                 matches!(basis, Basis::Declaration | Basis::Flag)
@@ -107,6 +113,19 @@ impl Doubt {
         if is_accepted { Weight::Unverified } else { Weight::Refuse }
     }
 
+    /// Whether the pods may get other values than the edit shows, or values that were not compared with theirs. `commit` and
+    /// the gate refuse that without `--force`. An increase that has no effect does no harm.
+    const fn is_harmful(&self, has_decrease: bool) -> bool {
+        let may_miss_live_values = matches!(
+            self,
+            Self::UnprovenKey
+                | Self::ResourcesDiffer { .. }
+                | Self::UnreadInput { .. }
+                | Self::OptionalTargetPath { is_without_effect: false }
+        );
+        matches!(self, Self::MayDropPreset) || (has_decrease && may_miss_live_values)
+    }
+
     pub(crate) const fn is_about_rendering(&self) -> bool {
         matches!(self, Self::NotRendered { .. })
     }
@@ -118,6 +137,9 @@ impl fmt::Display for Doubt {
             Self::NotRendered { reason } => f.write_str(reason),
             Self::MayDropPreset => {
                 f.write_str("if the container has its resources from a preset, this edit drops the others")
+            }
+            Self::UnprovenKey => {
+                f.write_str("nothing shows that the chart takes the live resources from the edited key")
             }
             Self::OwnerSourceNotFound { owner } => write!(f, "the source of {owner} was not found"),
             Self::OtherRepository { repository } => {
@@ -151,7 +173,7 @@ impl fmt::Display for Doubt {
                 write!(f, "{environment} may change too, if that environment is in use")
             }
             Self::EnvironmentNotRendered { environment } => write!(f, "{environment} cannot be rendered"),
-            Self::OptionalTargetPath => {
+            Self::OptionalTargetPath { .. } => {
                 f.write_str("an optional targetPath of valuesFrom overrides the value, if its object exists")
             }
             Self::MayReadFile { reader, file } => {
@@ -211,6 +233,11 @@ impl Doubts {
         Self(self.0.iter().filter(|doubt| is_wanted(doubt)).cloned().collect())
     }
 
+    #[must_use]
+    pub(crate) fn harmful(&self, has_decrease: bool) -> Self {
+        self.only(|doubt| doubt.is_harmful(has_decrease))
+    }
+
     /// All of them in one sentence, as JSON and commit messages have it.
     pub(crate) fn text(&self) -> Option<String> {
         let texts = self.0.iter().map(ToString::to_string).collect::<Vec<_>>();
@@ -257,7 +284,8 @@ mod tests {
     #[case(Doubt::MayBeOverwritten { file: x(), script: x() }, NEVER)]
     #[case(Doubt::UnusedEnvironmentChanges { environment: x() }, NEVER)]
     #[case(Doubt::EnvironmentNotRendered { environment: x() }, NEVER)]
-    #[case(Doubt::OptionalTargetPath, NEVER)]
+    #[case(Doubt::UnprovenKey, NEVER)]
+    #[case(Doubt::OptionalTargetPath { is_without_effect: false }, NEVER)]
     #[case(Doubt::MayReadFile { reader: x(), file: x() }, NEVER)]
     #[case(Doubt::PluginChangesResources { path: x() }, UNLESS_NAMED)]
     #[case(Doubt::UnreadableValuesSetResources, UNLESS_NAMED)]
@@ -268,6 +296,19 @@ mod tests {
     #[case(Doubt::MayBeItsSource { file: x() }, ALWAYS)]
     fn each_doubt_has_one_weight_on_each_basis(#[case] doubt: Doubt, #[case] expected: [Weight; 4]) {
         assert_eq!(BASES.map(|basis| doubt.weigh(basis)), expected);
+    }
+
+    #[rstest]
+    #[case(Doubt::MayDropPreset, [true, true])]
+    #[case(Doubt::UnprovenKey, [true, false])]
+    #[case(Doubt::ResourcesDiffer { file: x() }, [true, false])]
+    #[case(Doubt::UnreadInput { note: x() }, [true, false])]
+    #[case(Doubt::OptionalTargetPath { is_without_effect: false }, [true, false])]
+    #[case(Doubt::OptionalTargetPath { is_without_effect: true }, [false, false])]
+    #[case(Doubt::NotRendered { reason: x() }, [false, false])]
+    #[case(Doubt::UnreadableOwner { owner: x() }, [false, false])]
+    fn a_harmful_doubt_stops_a_decrease_or_any_edit(#[case] doubt: Doubt, #[case] expected: [bool; 2]) {
+        assert_eq!([true, false].map(|has_decrease| doubt.is_harmful(has_decrease)), expected);
     }
 
     #[test]

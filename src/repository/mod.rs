@@ -132,6 +132,10 @@ impl Placement {
         self.doubts.text()
     }
 
+    pub(crate) fn has_harmful_doubt(&self, has_decrease: bool) -> bool {
+        !self.doubts.harmful(has_decrease).is_empty()
+    }
+
     /// All that changes besides the desired values.
     pub(crate) fn also_changes(&self) -> BTreeSet<String> {
         self.shared_with.iter().map(Hint::to_data).chain(self.followers.iter().cloned()).collect()

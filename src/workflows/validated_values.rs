@@ -13,6 +13,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::hazards::{Seen, Wanted, Write, WritePath, warnings};
 use crate::core::preflight::recommender;
+use crate::core::record::current::current_values;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::persist::drop_injected;
@@ -74,6 +75,11 @@ impl WorkloadState {
                 .map(|(reference, record)| async move { Self::read(session, &reference, record, false).await }),
         )
         .await
+    }
+
+    /// See [`current_values`]. Empty if it was deleted.
+    pub(crate) fn current_values(&self) -> ContainerResources {
+        self.workload.as_ref().map_or_default(|live| current_values(live, &self.pods, &self.record))
     }
 
     /// Whether `commit` is a step of its undo.

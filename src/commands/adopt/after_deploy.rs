@@ -10,7 +10,7 @@
 //! deploy's, and is only named.
 //!
 //! Pods are then checked if the workload has validated values. That waits if no pod is ready, or if only pods that the
-//! deploy is replacing are unhealthy. Its limit is the run's `--resize-timeout`, and at most `--hold-timeout`.
+//! deploy is replacing are unhealthy. Its limit is the run's `--resize-timeout` or the default one, and at most `--hold-timeout`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +28,8 @@ use crate::core::model::resources::{ContainerResources, format_values, restrict_
 use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
+use crate::core::record::run::policy::Policy;
+use crate::core::review::MAX_FIELDS;
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::outcome::Outcome;
 use crate::engine::Shutdown;
@@ -221,7 +223,11 @@ impl Subject<'_> {
         let is_restarted = is_changed && live.is_replacing(&self.before.state.pods);
         let is_pending = !is_changed && self.is_changed_by_checkout() && self.expected.is_none();
 
-        let has_failed = if is_changed { self.is_harmed(&present.workload).await? } else { self.will_be_harmed() };
+        let has_failed = if is_changed {
+            Box::pin(self.has_gone_back(snapshot)).await? | self.is_harmed(&present.workload).await?
+        } else {
+            self.will_be_harmed()
+        };
         if is_late && let Some(values) = self.required_values() {
             self.report(&format!("its manifest was not applied: the template lacks {}", format_values(values)));
             return Ok(Verdict { has_failed: true, is_restarted, is_pending });
@@ -244,6 +250,21 @@ impl Subject<'_> {
         let manifest = Box::pin(reader.merged_manifest(&self.before.live.reference)).await?.ok().flatten();
         let is_edited = manifest.is_some_and(|manifest| dirty.iter().any(|file| manifest.files.contains(file)));
         Ok(is_edited || Box::pin(reader.may_have_deployed(self.before, snapshot)).await?)
+    }
+
+    /// Without a hold, nothing could restore what a stale checkout has taken back.
+    async fn has_gone_back(&self, snapshot: &Session) -> CommandResult<bool> {
+        let Some(stale) = self.outlook.stale.get(&self.label) else { return Ok(false) };
+        let arrived = snapshot.cluster.template_manifest(&self.before.live.reference).await?;
+        let fields = stale.template.taken_back(&stale.live, &arrived);
+        if fields.is_empty() {
+            return Ok(false);
+        }
+
+        let session = self.outlook.session;
+        session.warn(&[format!("{}: the deploy has taken back {}", self.label, name_list(fields, MAX_FIELDS))]);
+        session.suggest(format!("merge {} into this checkout, and deploy again", stale.deployed_branch).into());
+        Ok(true)
     }
 
     /// Only `--hold` gets here with a harmful checkout. A later sync would bring its values.
@@ -312,7 +333,8 @@ impl Subject<'_> {
         }
 
         let record = session.journal(&before.live).await?.record;
-        let time_to_start = record.run.as_ref().map_or(Duration::ZERO, |run| run.started.policy.resize_timeout);
+        let of_run = record.run.as_ref().map(|run| run.started.policy.resize_timeout);
+        let time_to_start = of_run.unwrap_or_else(|| Policy::default().resize_timeout);
         let deadline = Instant::now() + time_to_start.min(args.hold_timeout);
         let mut has_waited = false;
         let mut next = Some(first);

@@ -1,30 +1,36 @@
 //! Compares what the merge would deploy with what runs, before any workload is held.
 //!
-//! `--require-canary` also refuses a decrease that has no canary. So does `-f`, for a decrease or an edited value on a
-//! review branch, and for the values that a `commit -f` has proposed.
+//! A decrease without a canary is refused if it has a hazard. `--require-canary` refuses any. So does `-f`, for a decrease or
+//! an edited value on a review branch, and for the values that a `commit -f` has proposed. With `--from git`, a decrease
+//! outside the selection needs its canary if a resize could test it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{AdoptArgs, label};
-use crate::cli::session::Session;
-use crate::cli::ui::streams::{has_said, inform, note, say};
-use crate::core::base::name_list::name_list;
+use crate::cli::session::{Session, read_concurrently};
+use crate::cli::ui::streams::{inform, note};
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, from_git, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
+use crate::core::preflight::branch::objection::Objection;
 use crate::core::record::journal::Run;
-use crate::core::review::MAX_FIELDS;
+use crate::core::record::standing::raised;
 use crate::core::review::proposal::{Proposal, merges_without_push, unproven_proposal};
+use crate::core::review::untestable_cuts;
 use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
+use crate::render::preflight::branch::other_kind_hints;
 use crate::repository::git::Git;
+use crate::workflows::branch::TakenBack;
 use crate::workflows::branch::forecast::{Source, Watched, unless_stopped, unrendered};
+use crate::workflows::branch::hazards::unjudged_objection;
 use crate::workflows::branch::reach::DeployReach;
 use crate::workflows::branch::{BranchReader, combined};
 
 const REFUSAL: &str = "the command was not run";
+const HOLD_REFUSAL: &str = "nothing was held; do not deploy this checkout";
 
 /// The work tree in which the command runs.
 pub(super) struct WorkTree {
@@ -39,7 +45,13 @@ pub(super) struct Outlook<'a> {
     pub workloads: Vec<Watched>,
     pub selected: &'a BTreeSet<WorkloadRef>,
     /// Git has another image than the template of a selected workload that no owner syncs.
-    has_other_image: bool,
+    pub has_other_image: bool,
+    /// By label, what the hold restores if the command deploys the checkout without a merge.
+    pub stale: BTreeMap<String, TakenBack>,
+    /// The command only takes values back, so no stale checkout and no hazard stops it.
+    pub is_undo: bool,
+    /// `--hold` goes on despite harm that the deployed branch already has.
+    pub has_merged_harm: bool,
 }
 
 /// What the prompt names.
@@ -52,7 +64,7 @@ pub(super) struct Announcements {
 }
 
 impl<'a> Outlook<'a> {
-    /// Refuses a harmful deploy. `--hold` has no command to withhold, so it only warns.
+    /// Refuses a harmful deploy. If the deployed branch already has the values, refusing `--hold` would only lose the pods.
     pub(super) async fn check(
         args: &AdoptArgs,
         session: &'a Session,
@@ -69,30 +81,94 @@ impl<'a> Outlook<'a> {
         let workloads =
             Box::pin(DeployReach { proposed, precedes_deploy: true, ..reach.clone() }.forecast(session, reader))
                 .await?;
-        let mut outlook = Self { session, checkout, workloads, selected: &reach.selected, has_other_image: false };
+        let mut outlook = Self {
+            session,
+            checkout,
+            workloads,
+            selected: &reach.selected,
+            has_other_image: false,
+            stale: BTreeMap::new(),
+            is_undo: false,
+            has_merged_harm: false,
+        };
         let Some(checkout) = checkout else { return Ok(outlook) };
 
         let dirty = checkout.git.dirty().await.unwrap_or_default();
         outlook.doubt_uncommitted(&dirty);
-        outlook.name_exposed(args);
-        Box::pin(outlook.name_taken_back(args, checkout)).await?;
-        outlook.has_other_image = Box::pin(outlook.name_other_images(args, checkout)).await?;
+        outlook.is_undo = outlook.has_only_undos(reach) || Box::pin(checkout.reader.is_undo()).await?;
+
+        let mut refusals = Box::pin(outlook.check_taken_back(args, checkout)).await?;
+        refusals.extend(Box::pin(outlook.check_exposed(args, checkout)).await?);
+        refusals.extend(Box::pin(outlook.check_other_images(args, checkout)).await?);
+        refusals.extend(Box::pin(outlook.check_values(args, reach, &proposals)).await?);
+        refusals.extend(Box::pin(outlook.check_cron_jobs(args, checkout, reach)).await?);
+        refusals.extend(Box::pin(outlook.check_upstream(args, checkout, &wanted)).await?);
+        combined(if args.hold { HOLD_REFUSAL } else { REFUSAL }, refusals).map_or(Ok(outlook), Err)
+    }
+
+    fn has_only_undos(&self, reach: &DeployReach) -> bool {
+        let is_selected = |workload| reach.selected.contains(workload) || reach.judged.contains(workload);
+        let mut selected = self.workloads.iter().filter(|watched| is_selected(&watched.live.reference)).peekable();
+        selected.peek().is_some() && selected.all(|watched| watched.state.is_undoing())
+    }
+
+    async fn check_values(
+        &mut self,
+        args: &AdoptArgs,
+        reach: &DeployReach,
+        proposals: &[Proposal],
+    ) -> CommandResult<Vec<CommandError>> {
+        let session = self.session;
+        let checks = self.workloads.iter().map(async |watched| {
+            let is_open = !self.is_undo && !reach.judged.contains(&watched.live.reference);
+            Ok(match refusal(args, session, watched, proposals) {
+                None if is_open => Box::pin(unjudged_decrease(args, session, watched)).await,
+                refusal => refusal,
+            })
+        });
+        let checked = read_concurrently(checks).await?;
 
         let mut refusals = Vec::new();
-        for watched in &outlook.workloads {
-            refusals.extend(refusal(args, session, watched, &proposals));
-        }
-        refusals.extend(Box::pin(outlook.check_upstream(args, checkout, &wanted)).await?);
-        if args.hold {
-            for refusal in refusals {
-                session.warn(&[refusal.message()]);
-                for hint in refusal.hints {
-                    session.suggest(hint);
-                }
+        for (watched, refusal) in self.workloads.iter().zip(checked) {
+            let is_merged = watched.forecast.as_ref().is_some_and(|forecast| !forecast.is_on_branch);
+            let Some(refusal) = refusal else { continue };
+            if !args.hold || !is_merged {
+                refusals.push(refusal);
+                continue;
             }
-            return Ok(outlook);
+
+            self.has_merged_harm = true;
+            session.warn(&[refusal.message()]);
+            refusal.hints.into_iter().for_each(|hint| session.suggest(hint));
         }
-        combined(REFUSAL, refusals).map_or(Ok(outlook), Err)
+        Ok(refusals)
+    }
+
+    async fn check_cron_jobs(
+        &self,
+        args: &AdoptArgs,
+        checkout: &WorkTree,
+        reach: &DeployReach,
+    ) -> CommandResult<Vec<CommandError>> {
+        if self.is_undo {
+            return Ok(Vec::new());
+        }
+        let objections = Box::pin(checkout.reader.cron_job_objections(
+            &reach.namespaces,
+            &reach.judged_namespaces,
+            args.force.force,
+        ));
+        let objections = unless_stopped(self.session, "CronJobs", objections.await)?.unwrap_or_default();
+
+        let refusal = |(cron_job, objection)| refused(&label(args, self.session, &cron_job), &objection);
+        Ok(objections.into_iter().map(refusal).collect())
+    }
+
+    /// The values of the deployed branch, by label.
+    pub(super) fn deployed_values(&self, args: &AdoptArgs) -> impl Iterator<Item = (String, ContainerResources)> {
+        self.workloads.iter().filter_map(|watched| {
+            Some((label(args, self.session, &watched.live.reference), watched.forecast.as_ref()?.deployed.clone()))
+        })
     }
 
     /// The command may deploy the work tree, which no render shows. A push would still bring rejected values, and a sync
@@ -121,64 +197,6 @@ impl<'a> Outlook<'a> {
             note("this directory does not have the manifests, so the deploy is checked only afterwards");
         }
         inform(&lines.into_iter().map(|line| format!("checked only after the deploy: {line}")).collect::<Vec<_>>());
-    }
-
-    fn name_exposed(&self, args: &AdoptArgs) {
-        for watched in self.workloads.iter().filter(|watched| !watched.exposed.is_empty()) {
-            let workload = &watched.live.reference;
-            let label = label(args, self.session, workload);
-            let lowered = Lowering::list(&watched.exposed);
-            self.session.warn(&[format!(
-                "{label} has an increase that this checkout lacks; if the command applies its manifest from here, that lowers {lowered}"
-            )]);
-        }
-        if self.workloads.iter().any(|watched| !watched.exposed.is_empty()) {
-            self.session.suggest(
-                "if the deployed branch has the increase, fetch, and deploy the merge; otherwise commit it there"
-                    .into(),
-            );
-        }
-    }
-
-    /// It refuses nothing, because the command may merge first.
-    async fn name_taken_back(&self, args: &AdoptArgs, checkout: &WorkTree) -> CommandResult<()> {
-        let may_be_applied = |watched: &&Watched| !watched.is_synced() || may_bypass_owner(&args.command);
-        let sourced = self.workloads.iter().filter(|one| matches!(one.source, Source::Concerned | Source::Unconcerned));
-
-        let mut warnings = Vec::new();
-        for watched in sourced.filter(may_be_applied) {
-            let workload = &watched.live.reference;
-            let label = label(args, self.session, workload);
-            let reading = Box::pin(checkout.reader.taken_back(workload)).await;
-            if let Some(lost) = unless_stopped(self.session, &label, reading)?.filter(|lost| !lost.is_empty()) {
-                let lost = name_list(lost, MAX_FIELDS);
-                warnings.push(format!(
-                    "{label}: this checkout lacks commits of the deployed branch; deploying it without a merge takes back {lost}"
-                ));
-            }
-        }
-        self.session.warn(&warnings);
-        Ok(())
-    }
-
-    /// Returns whether there are any. It refuses nothing, because the command may set the image.
-    async fn name_other_images(&self, args: &AdoptArgs, checkout: &WorkTree) -> CommandResult<bool> {
-        let is_at_stake = |watched: &&Watched| {
-            let changes_image_itself = watched.forecast.as_ref().is_some_and(|forecast| forecast.changes_other_fields);
-            self.selected.contains(&watched.live.reference) && !watched.is_synced() && !changes_image_itself
-        };
-
-        let mut has_any = false;
-        for watched in self.workloads.iter().filter(is_at_stake) {
-            let label = label(args, self.session, &watched.live.reference);
-            let reading = Box::pin(checkout.reader.other_image(&watched.live.reference)).await;
-            if let Some(image) = unless_stopped(self.session, &label, reading)?.flatten() {
-                has_any = true;
-                let warning = self.session.warning(image.warning());
-                say((!has_said(&warning)).then(|| warning.about([label])));
-            }
-        }
-        Ok(has_any)
     }
 
     /// A merge on the server deploys the pushed branch, and not HEAD.
@@ -298,12 +316,10 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
     if needs_canary && !findings.decreases.is_empty() {
         let message =
             format!("{label}: no run has validated the values, which lower {}", Lowering::list(&findings.decreases));
-        let cuts =
-            findings.decreases.iter().filter_map(|cut| Some(Setting { slot: cut.slot.clone(), amount: cut.new? }));
         return Some(CommandError::refused(message).hint(if is_on_branch {
             of_branch
         } else {
-            deploy::validate(workload, &cuts.collect())
+            deploy::validate(workload, &Lowering::new_values(&findings.decreases))
         }));
     }
 
@@ -320,8 +336,39 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
     })
 }
 
-/// Whether the deploy command seems to write templates itself. That is only a hint, so it decides only a warning.
-fn may_bypass_owner(command: &[String]) -> bool {
-    let mut words = command.iter().flat_map(|argument| argument.split([' ', '/']));
-    words.any(|word| ["kubectl", "helm"].contains(&word))
+/// For the decreases that the gate has not seen.
+async fn unjudged_decrease(args: &AdoptArgs, session: &Session, watched: &Watched) -> Option<CommandError> {
+    let Watched { state, live, .. } = watched;
+    let forecast =
+        watched.forecast.as_ref().filter(|forecast| watched.source == Source::Concerned && !forecast.is_undo)?;
+    let cuts = Lowering::new_values(&forecast.findings.decreases);
+    if cuts.is_empty() {
+        return None;
+    }
+    let label = label(args, session, &live.reference);
+
+    if args.selection.is_git() && forecast.is_on_branch && !args.force.force {
+        let untestable = untestable_cuts(&cuts, live, &state.pods, &state.record);
+        let needs_canary = |cut: &Setting| !untestable.has(cut) && !forecast.deployed.gives(cut);
+        let open: ContainerResources = cuts.settings().filter(needs_canary).collect();
+        if !open.is_empty() {
+            let message =
+                format!("{label} is outside the selection, and no run has validated {}", format_values(&open));
+            let rollout = from_git("rollout", &live.reference.namespace);
+            let error = CommandError::refused(message).hint(hint!["to validate them: ", rollout]);
+            return Some(error.hint("then add -A to hold every workload, or add --force to merge without that canary"));
+        }
+    }
+
+    // An increase beside them may be what a failed value has lacked.
+    let increases = raised(&forecast.template, [&live.template]);
+    let values = cuts.settings().chain(increases.settings()).collect();
+    let objection = unjudged_objection(session, state, &values, args.force.force).await;
+    let objection = unless_stopped(session, &label, objection).ok().flatten()?;
+    objection.map(|objection| refused(&label, &objection))
+}
+
+fn refused(label: &str, objection: &Objection) -> CommandError {
+    let error = CommandError::refused(hint![format!("{label}: "), objection.message()]);
+    CommandError { hints: other_kind_hints(objection), ..error }
 }

@@ -8,6 +8,7 @@ mod preflight;
 mod prompt;
 mod refusals;
 mod selection;
+mod stale_checkout;
 mod summary;
 
 use std::cell::Cell;
@@ -39,6 +40,7 @@ use crate::cli::ui::streams::{inform, say, stderr_columns, warn};
 use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::commands::adopt::deploy_command::MergeFailure;
+use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -46,6 +48,7 @@ use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::hazards::overrides;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::StartupMode;
+use crate::core::review::MAX_FIELDS;
 use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::command_outcome::CommandOutcome;
@@ -148,6 +151,7 @@ impl AdoptArgs {
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
             force: self.force.force,
+            is_merged: false,
             is_by_selector: self.selection.is_by_selector(),
         }
     }
@@ -192,9 +196,9 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         outlooks.push(progress::during(mode, "checking the deploy", None, checking).await?);
     }
     let total = Some(selected.len());
-    let mut checked =
-        progress::during(mode, "checking workloads", total, check_all(args, selected, how_selected(args, &sessions)))
-            .await?;
+    let deployed = outlooks.iter().flat_map(|outlook| outlook.deployed_values(args)).collect();
+    let checking = check_all(args, selected, how_selected(args, &sessions), &deployed);
+    let mut checked = progress::during(mode, "checking workloads", total, checking).await?;
     for (label, values) in not_held {
         checked.expected.insert(label.clone(), Expected { values, role: Role::AwaitsManifest });
         checked.restarted.push(label);
@@ -202,6 +206,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
 
     let flags = shared_flags(&sessions);
     checked.has_skipped |= is_partial || has_unchecked;
+    checked.has_merged_harm |= outlooks.iter().any(|outlook| outlook.has_merged_harm);
     let question = deploy_prompt(args, &checked, &outlooks, waiting);
     if args.preview.is_set() {
         sessions[0].print_preview(&question.unwrap_or_else(|| Prompt::new("No template needs a change or a hold.")))?;
@@ -214,11 +219,11 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         let own = checked.targets.iter().filter(|target| std::ptr::eq(target.session, session));
         session.start_hold_informers(own.map(|target| &target.adoptable.workload.reference));
     }
-    let has_left_out = checked.has_skipped;
+    let is_partial = checked.has_skipped || checked.has_merged_harm;
     let keeps_values = checked.keeps_values;
     Ok(Box::pin(execute(args, checked, &outlooks, &merges, mode.output, &flags))
         .await?
-        .partial_if(has_left_out)
+        .partial_if(is_partial)
         .incomplete_if(keeps_values))
 }
 
@@ -237,7 +242,7 @@ async fn execute(
     let notes = SharedNotes::new(Scope::current().said.clone(), targets.len());
     let merge = MergeFailure { merges, is_synced, hold: in_scope(args, "adopt").with_flags(" --hold"), notes: &notes };
     let deploy = DeployCommand::new(&args.command, flags.clone(), output, merge);
-    let (outcomes, command_result) = adopt_all(args, targets, &deploy, &notes).await;
+    let (outcomes, command_result) = adopt_all(args, targets, outlooks, &deploy, &notes).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deployed = deploy.outcome(command_result);
 
@@ -280,13 +285,16 @@ async fn execute(
 async fn adopt_all(
     args: &AdoptArgs,
     targets: Vec<AdoptTarget<'_>>,
+    outlooks: &[Outlook<'_>],
     deploy: &DeployCommand<'_>,
     shared: &SharedNotes,
 ) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
     let shows_progress = args.waits_for_manifest()
         && targets.len() > 1
         && !matches!(targets[0].session.mode().progress, Progress::Json | Progress::Quiet);
-    let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let stale =
+        |label| outlooks.iter().find_map(|outlook| outlook.stale.get(label)).map(|stale| stale.template.clone());
+    let gates = targets.iter().map(|target| DeployGate::restoring(stale(&target.label))).collect::<Vec<_>>();
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
     let has_steps = |target: &AdoptTarget<'_>| args.waits_for_manifest() && target.adoptable.new_pods > 0;
@@ -359,7 +367,7 @@ async fn adopt(
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => Screen::new(
             Box::new(AdoptReporter::new(
-                label,
+                label.clone(),
                 adoptable.workload.deployer.clone(),
                 shared,
                 session.streams(),
@@ -396,6 +404,15 @@ async fn adopt(
     if !is_done {
         // A hold may already have resolved the gate as ready. Cancelling keeps the deploy command from starting.
         deploy_gate.cancel();
+    }
+
+    let restored = deploy_gate.restored();
+    if !restored.is_empty() {
+        let fields = name_list(restored, MAX_FIELDS);
+        session
+            .warn(&[format!("{label}: the deploy has taken back {fields}, which kapr has restored during the hold")]);
+        session.suggest("merge the deployed branch into this checkout before you deploy it again".into());
+        return if is_done { Ok(Outcome::Partial(Goal::Persisted)) } else { outcome };
     }
     if is_done && keeps_values { Ok(Outcome::RollbackIncomplete) } else { outcome }
 }

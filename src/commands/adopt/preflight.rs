@@ -23,7 +23,9 @@ use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::{WorkloadRef, spans_namespaces};
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::hazards::Refusal;
 use crate::core::record::journal::Run;
+use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::adopt::{Adoptable, Warning, preflight};
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
@@ -48,6 +50,8 @@ pub(super) struct Checked<'a> {
     pub ignore_rules: BTreeMap<String, IgnoreRule>,
     /// A workload that is left out has values that its template lacks, or is still held.
     pub has_skipped: bool,
+    /// A workload is held despite a hazard, because the deployed branch already has its values.
+    pub has_merged_harm: bool,
     /// An undo leaves a higher value in a template.
     pub keeps_values: bool,
     /// They are printed together, so that workloads share theirs.
@@ -56,8 +60,14 @@ pub(super) struct Checked<'a> {
 
 impl<'a> Checked<'a> {
     fn take(&mut self, args: &AdoptArgs, workload: CheckedWorkload<'a>) -> CommandResult<()> {
-        let CheckedWorkload { session, reference, check, ignore_rule } = workload;
+        let CheckedWorkload { session, reference, check, ignore_rule, merged_harm } = workload;
         let label = label(args, session, &reference);
+        if let Some(refusal) = merged_harm {
+            let warning =
+                format!("{}; it is held, because the deployed branch has these values", refusal.with_remedies());
+            self.warnings.push(session.warning(warning).about([label.clone()]));
+            self.has_merged_harm = true;
+        }
         if let Some(rule) = ignore_rule.as_ref().filter(|rule| rule.is_certain) {
             let warning = format!("{rule}; unless the deploy writes the template itself, {REMEDY}");
             self.warnings.push(session.warning(warning).about([label.clone()]));
@@ -143,6 +153,16 @@ async fn check_one(
     Box::pin(preflight.check(&snapshot.session, session, workload, &lacking)).await
 }
 
+/// The hazards that refuse a workload, if the `deployed` branch has all of their values.
+fn merged_harm(
+    result: &Result<AdoptionCheck, PreflightFailure>,
+    deployed: Option<&ContainerResources>,
+) -> Option<Refusal> {
+    let Err(PreflightFailure::Refused(PreflightError::Hazard { refusal, .. })) = result else { return None };
+    let deployed = deployed?;
+    refusal.hazards.iter().all(|hazard| deployed.gives(&hazard.value)).then(|| (**refusal).clone())
+}
+
 /// A killed `adopt` holds many workloads. `selected` are those of the command in the cluster of the `locked` one.
 async fn with_resume_hint(
     session: &Session,
@@ -178,6 +198,7 @@ struct CheckedWorkload<'a> {
     reference: WorkloadRef,
     check: AdoptionCheck,
     ignore_rule: Option<IgnoreRule>,
+    merged_harm: Option<Refusal>,
 }
 
 /// A rule is no reason to refuse, because the deploy may bypass the owner.
@@ -191,17 +212,24 @@ async fn check_owner(
     ignore_rule(&snapshot.session, reader, &adoptable.workload, &adoptable.validated.values).await
 }
 
+/// `deployed` has the values of the deployed branch, by label.
 pub(super) async fn check_all<'a>(
     args: &AdoptArgs,
     selected: Vec<SelectedWorkload<'a>>,
     how: Selected,
+    deployed: &BTreeMap<String, ContainerResources>,
 ) -> CommandResult<Checked<'a>> {
     let preflight = &AdoptionPreflight::new(args.options(), how);
+    let of_merged = &AdoptionPreflight::new(AdoptOptions { is_merged: true, ..args.options() }, how);
     for SelectedWorkload { session, reference, .. } in &selected {
         session.expect_histories([reference]);
     }
     let check = |SelectedWorkload { session, snapshot, reference }: SelectedWorkload<'a>| async move {
-        let result = Box::pin(check_one(args, session, &snapshot, &reference, preflight)).await;
+        let mut result = Box::pin(check_one(args, session, &snapshot, &reference, preflight)).await;
+        let merged_harm = merged_harm(&result, deployed.get(&label(args, session, &reference))).filter(|_| args.hold);
+        if merged_harm.is_some() {
+            result = Box::pin(check_one(args, session, &snapshot, &reference, of_merged)).await;
+        }
         if result.is_err()
             && let Err(error) = fail_if_locked(session, &reference).await
         {
@@ -229,7 +257,7 @@ pub(super) async fn check_all<'a>(
             result => result?,
         };
         let ignore_rule = Box::pin(check_owner(args, &snapshot, &checked)).await?;
-        Ok(Ok(CheckedWorkload { session, reference, check: checked, ignore_rule }))
+        Ok(Ok(CheckedWorkload { session, reference, check: checked, ignore_rule, merged_harm }))
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let mut checked = Checked::default();

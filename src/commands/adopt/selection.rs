@@ -161,7 +161,7 @@ pub(super) async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> Com
 async fn select_from_git<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Selection<'a>> {
     let mut selection = Selection::default();
     for session in sessions {
-        let checking = Box::pin(merge::check(&args.selection, &args.git, session, args.allow_unhealthy));
+        let checking = Box::pin(merge::check(&args.selection, &args.git, session, args.options()));
         let mut merge = progress::during(session.mode(), "reading the branch", None, checking).await?;
         let snapshot = Snapshot::of(session, &merge.to_hold, Some(WorkTree { git: merge.git, reader: merge.reader }));
         // Without a run, the template has the values already.

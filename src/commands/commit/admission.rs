@@ -4,20 +4,22 @@ use super::choice::Chooser;
 use super::output::CommitItem;
 use crate::cli::session::Session;
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::workload::WorkloadKind;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::validated_values::WorkloadState;
 
-/// Warns about values to which admission objects. `--strict` refuses to write them.
+/// Refuses to write values to which admission objects. With `--force` and without `--strict`, it only warns.
 pub(super) async fn check(
     chooser: &Chooser<'_>,
     present: &WorkloadState,
     item: CommitItem,
 ) -> CommandResult<CommitItem> {
     let Some(objection) = objection(chooser.session, present, &item).await else { return Ok(item) };
-    if chooser.args.strict && !item.placement.changes.is_empty() {
+    if (chooser.args.strict || !chooser.args.force) && !item.placement.changes.is_empty() {
         let message = format!("{} cannot keep the values: {objection}", present.reference);
-        return Err(CommandError::refused(message).hint("choose values that admission accepts unchanged"));
+        return Err(CommandError::refused(message)
+            .hint("choose values that admission accepts unchanged, or change its rule first"));
     }
     chooser.session.warn(&[format!("{}: these values cannot be kept: {objection}", present.reference)]);
     Ok(CommitItem { objection: Some(objection), ..item })
@@ -26,8 +28,7 @@ pub(super) async fn check(
 /// Admission's answer of today. For a user who may not ask, the one that the run has recorded.
 async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem) -> Option<String> {
     let is_proposal = item.evidence.is_proposal();
-    let is_undo = item.evidence.validated.is_empty() && !is_proposal;
-    if is_undo || item.placement.custom_resource.is_some() {
+    if item.is_undo() || item.placement.custom_resource.is_some() {
         return None;
     }
     let next_pod = ask(session, present, &item.recommendation).await?;
@@ -41,7 +42,8 @@ async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem
 
 /// `None` for a workload without a template that kapr can try.
 pub(super) async fn ask(session: &Session, present: &WorkloadState, values: &Recommendation) -> Option<NextPod> {
-    let workload = present.workload.as_ref().filter(|_| present.reference.kind.is_resizable())?;
+    let kind = present.reference.kind;
+    let workload = present.workload.as_ref().filter(|_| kind.is_resizable() || kind == WorkloadKind::CronJob)?;
     let change = TemplateChange::new(workload, &present.pods, &present.standing, values.containers());
     Some(session.preflight().try_next_pod(workload, &change).await)
 }

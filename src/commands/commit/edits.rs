@@ -342,6 +342,9 @@ async fn check_edit(
     if let Some(refusal) = Box::pin(blocks_branch(chooser, &item)).await? {
         return Ok(Err(refusal));
     }
+    if let Some(refusal) = hazards::of_doubts(present, &item).filter(|_| !chooser.args.force) {
+        return Ok(Err(refusal));
+    }
     Box::pin(hazards::warn(chooser.session, present, &item)).await;
     Ok(admission::check(chooser, present, item).await)
 }

@@ -138,15 +138,15 @@ pub struct CommitArgs {
     /// With -f, take only the requests, and keep the limits
     #[arg(long, requires = "filename")]
     pub requests_only: bool,
-    /// Refuse an edit that rendering cannot verify or admission rejects
+    /// Refuse every edit that rendering cannot verify
     #[arg(long)]
     pub strict: bool,
     /// Allow an edit that also changes other environments or containers, or that a script appears to generate
     #[arg(long)]
     pub allow_shared: bool,
-    /// Take the source that the flags name, although the cluster fits another one better
+    /// Commit despite a doubt about the source or the edit, or an objection of admission
     ///
-    /// With --from git, it also confirms that a source whose namespace is a variable serves only this environment.
+    /// It never chooses a source. With --from git, it also confirms that a source whose namespace is a variable serves only this environment.
     #[arg(long, hide_short_help = true)]
     pub force: bool,
     /// Do not download charts or remote kustomize bases, and do not ask git remotes

@@ -61,6 +61,22 @@ impl CommitItem {
         self.commit.as_ref().map(|id| &id[..id.len().min(10)])
     }
 
+    /// Whether it only takes values back.
+    pub(super) fn is_undo(&self) -> bool {
+        self.evidence.validated.is_empty() && !self.evidence.is_proposal()
+    }
+
+    /// An undo has put its sharers into the placement, with what it does to them.
+    fn also_changes(&self) -> BTreeSet<String> {
+        let mut changed = self.placement.also_changes();
+        for sharer in self.sharers.iter().filter(|_| !self.placement.changes.is_empty()).map(ToString::to_string) {
+            if !changed.iter().any(|known| known.starts_with(&sharer)) {
+                changed.insert(sharer);
+            }
+        }
+        changed
+    }
+
     fn json(&self) -> Value {
         let changes = self.placement.changes.iter().map(|change| {
             let values = change.changed.present().map(|(key, new)| {
@@ -79,7 +95,7 @@ impl CommitItem {
             "verified": self.placement.unverified().is_none(),
             "notVerifiedReason": self.placement.unverified(),
             "notes": self.placement.unread,
-            "alsoChanges": self.placement.also_changes(),
+            "alsoChanges": self.also_changes(),
             "replacesPods": !self.placement.followers.is_empty() || self.evidence.new_pods().is_some_and(NewPods::replaces_pods),
             "withoutCanary": self.evidence.new_pods(),
             "unsyncedFiles": self.placement.unsynced,

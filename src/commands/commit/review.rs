@@ -1,10 +1,11 @@
 //! What `commit -f` writes for a workload: the file's values unless they have failed, and the old ones in place of failed
 //! values of earlier commits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::CommitArgs;
 use super::choice::{Choice, Chooser, evidence};
+use super::output::CommitItem;
 use super::shared::Fitted;
 use crate::cli::args::recommendation::SourceArgs;
 use crate::cli::session::Session;
@@ -128,7 +129,7 @@ impl Chooser<'_> {
             let others = item.sharers.iter().filter_map(|sharer| sharer.workload(&workload.namespace));
             let others = others.filter(|other| *other != workload).collect::<BTreeSet<_>>();
             review.reasons.splice(..0, others.iter().map(sharing_reason));
-            review.saving = (saving(&item.placement.changes, &live.template, present.pods.len()), present.pods.len());
+            review.saving = Box::pin(self.saving_with_sharers(present, item)).await?;
             let before =
                 item.placement.changes.iter().map(|change| (change.container.clone(), change.before)).collect();
             let (replaced, uid) = (restrict_to_keys(&before, &values), live.uid.clone());
@@ -137,6 +138,30 @@ impl Chooser<'_> {
             item.evidence.review = Some(review);
         }
         Ok(choice)
+    }
+
+    /// The change of the requests of all workloads that the edit changes, and the number of their pods.
+    async fn saving_with_sharers(
+        &self,
+        present: &WorkloadState,
+        item: &CommitItem,
+    ) -> CommandResult<(RequestsDelta, usize)> {
+        let changes = &item.placement.changes;
+        let mut delta = saving(changes, present);
+        let mut pods = BTreeMap::from([(present.reference.clone(), present.pods.len())]);
+
+        for sharer in &item.sharers {
+            let other = sharer.workload(&present.reference.namespace).filter(|other| *other != present.reference);
+            let Some(other) = other else { continue };
+            // Of several containers, the one of the same name is most likely to share its block.
+            let shared = changes.iter().find(|change| change.container == sharer.container).or(changes.first());
+            let shared = shared.map(|change| InjectedChange { container: sharer.container.clone(), ..change.clone() });
+
+            let state = WorkloadState::find(self.session, &other).await?;
+            delta = delta.plus(saving(shared.as_slice(), &state));
+            pods.insert(other, state.pods.len());
+        }
+        Ok((delta, pods.values().sum()))
     }
 
     /// The validated values that are written with the file's: those that `commit` would write without a file. If git has
@@ -159,11 +184,13 @@ impl Chooser<'_> {
     }
 }
 
-/// The `template` has the values that the source leaves to a default.
-fn saving(changes: &[InjectedChange], template: &ContainerResources, pods: usize) -> RequestsDelta {
+/// The cluster has the values that the source leaves to a default.
+fn saving(changes: &[InjectedChange], present: &WorkloadState) -> RequestsDelta {
+    let current = present.current_values();
+    let pods = present.pods.len();
     let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| {
         let delta = |change: &InjectedChange| {
-            let live = template.get(&change.container).copied().unwrap_or_default();
+            let live = current.get(&change.container).copied().unwrap_or_default();
             let old = change.before.with_implied_requests().get(key).or(live.get(key)).unwrap_or(0);
             i128::from(change.changed.get(key).unwrap_or(old)) - i128::from(old)
         };

@@ -5,7 +5,7 @@
 //!
 //! - Each key gets the highest amount that any of them needs, and is committed once.
 //! - A workload needs its current amount where the file has no value for it, or where that has failed. That is
-//!   the highest of git's, its template's and its validated amount. So an increase goes through, and a decrease only
+//!   the highest of git's, the cluster's and its validated amount. So an increase goes through, and a decrease only
 //!   if all of them propose one. `--allow-shared` changes the others anyway.
 //! - Two containers of one workload that share a block follow the same rule.
 
@@ -188,7 +188,7 @@ impl Chooser<'_> {
         Ok(has_progress.then_some(listed))
     }
 
-    /// The highest of a sharer's amounts in git, in its template and of its validated runs.
+    /// The highest of a sharer's amounts in git, in the cluster and of its validated runs.
     async fn current_amounts(
         &self,
         namespace: &str,
@@ -200,8 +200,8 @@ impl Chooser<'_> {
 
         let present = WorkloadState::find(self.session, &workload).await?;
         let validated = present.standing.values_with(None);
-        let template = present.workload.as_ref().map(|live| &live.template);
-        for values in template.into_iter().chain([&validated]).filter_map(|all| all.get(&sharer.container)) {
+        let in_cluster = present.current_values();
+        for values in [&in_cluster].into_iter().chain([&validated]).filter_map(|all| all.get(&sharer.container)) {
             for (key, amount) in values.present() {
                 current.set(key, current.get(key).max(Some(amount)));
             }

@@ -3,6 +3,7 @@
 //! Start with [`journal`], which has the entries and their replay. [`run`], [`startup`] and [`persist`] have the settings
 //! and states in them. [`standing`] and [`evidence`] draw the conclusions.
 
+pub(crate) mod current;
 pub(crate) mod evidence;
 pub mod journal;
 pub mod lease;

@@ -33,7 +33,7 @@ impl Droppable {
     }
 
     /// Every value that the branch changes.
-    fn all_of(branch: &BranchValues) -> Self {
+    pub(crate) fn all_of(branch: &BranchValues) -> Self {
         let changed = branch.changed_slots();
         let all = branch.base.settings().chain(branch.head.settings());
         Self { values: all.filter(|one| changed.contains(&one.slot)).collect(), keeps_undo: false }

@@ -11,6 +11,7 @@ use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::objection::{Objection, RejectedValues, StaleValue};
 use crate::core::preflight::branch::values::BranchValues;
 use crate::core::preflight::in_place::{InPlace, Obstacle};
+use crate::core::record::current::supplied_values;
 use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::journal::Record;
 use crate::core::record::run::outcome::RunOutcome;
@@ -21,6 +22,9 @@ use crate::core::status::report::RequestsChange;
 /// The values of the branch and of the template are defaulted.
 pub(super) struct BranchFacts<'a> {
     pub branch: &'a BranchValues,
+    /// The values of the merge base and of HEAD, with those that admission supplies.
+    pub before: ContainerResources,
+    pub after: ContainerResources,
     pub workload: &'a WorkloadView,
     pub record: &'a Record,
     pub standing: &'a Standing,
@@ -34,7 +38,22 @@ pub(super) struct Leftover {
     pub put_back: Option<Setting>,
 }
 
-impl BranchFacts<'_> {
+impl<'a> BranchFacts<'a> {
+    pub(super) fn new(
+        branch: &'a BranchValues,
+        workload: &'a WorkloadView,
+        pods: &[PodView],
+        record: &'a Record,
+        standing: &'a Standing,
+    ) -> Self {
+        let supplied = supplied_values(workload, pods, record);
+        let [before, after] = [&branch.base, &branch.head].map(|values| {
+            let of_container = |name| supplied.get(name).copied().unwrap_or_default();
+            values.iter().map(|(name, own)| (name.clone(), of_container(name).overlaid(own))).collect()
+        });
+        Self { branch, before, after, workload, record, standing }
+    }
+
     pub(super) fn staleness(&self, changed: &BTreeSet<Slot>) -> Option<Objection> {
         let stale_value = |slot: &Slot| StaleValue {
             slot: slot.clone(),
@@ -70,7 +89,7 @@ impl BranchFacts<'_> {
     /// A failed or withdrawn run rejects all of its values together, and each of its cuts alone. A raise that has
     /// failed beside a cut may be needed, and may pass without it.
     pub(super) fn rejections(&self, unproven: &ContainerResources) -> Vec<RejectedValues> {
-        let cuts = lowered(&self.branch.head, [&self.branch.base]);
+        let cuts = lowered(&self.branch.head, [&self.before]);
         let mut rejections = Vec::new();
         for rejection in self.standing.timelines.rejections() {
             let is_repeated = rejection.is_repeated_by(&self.branch.head, &self.workload.template);
@@ -124,7 +143,7 @@ impl BranchFacts<'_> {
     }
 
     pub(super) fn requests_change(&self) -> RequestsChange {
-        let BranchValues { base, head, .. } = self.branch;
+        let (base, head) = (&self.before, &self.after);
         let pods = usize::try_from(self.workload.replicas).unwrap_or_default();
         let new_pods = self.branch.new_replicas.map_or(pods, |new| u16::try_from(new).unwrap_or(u16::MAX).into());
         let is_init_container = |name: &String| base.contains_key(name) && !self.workload.template.contains_key(name);
@@ -181,7 +200,7 @@ impl BranchFacts<'_> {
                     && Direction::of(slot.key, self.branch.base.amount(slot), None) == Direction::Cut
             }
             Untested::NotRunning(values) | Untested::NoPods(values) | Untested::NotInPlace { values, .. } => {
-                !lowered(values, [&self.branch.base]).is_empty()
+                !lowered(values, [&self.before]).is_empty()
             }
             Untested::NotResizable(change) | Untested::Unlisted(change) => change.is_cut(),
             Untested::UnknownRevision(_) => true,

@@ -66,7 +66,7 @@ use crate::core::status::report::RequestsChange;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Review {
     pub decision: Decision,
-    /// All values at the merge base, and at HEAD.
+    /// All values at the merge base, and at HEAD, with those that admission supplies.
     pub before: ContainerResources,
     pub after: ContainerResources,
     /// What that means for the running containers of all replicas.
@@ -252,7 +252,7 @@ impl Review {
         let branch = &written.defaulted();
         let other_changes = other_changes(written, &workload.template);
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
-        let facts = BranchFacts { branch, workload, record, standing: &standing };
+        let facts = BranchFacts::new(branch, workload, pods, record, &standing);
         if !written.has_changes() {
             let refusal = facts.empty_undo().map(|objection| Self::new(Decision::Refused(objection)));
             return refusal.or_else(|| Self::of_other_changes(branch));
@@ -287,12 +287,12 @@ impl Review {
         let is_merged_early = |one: &Setting| workload.template.has(one) && !kept.has(one) && !branch.base.has(one);
         let decision = decide(objections.into_iter().flatten().next(), unvalidated.as_ref(), &untested, is_deployed);
         Some(Self {
-            before: branch.base.clone(),
-            after: branch.head.clone(),
+            before: facts.before.clone(),
+            after: facts.after.clone(),
             requests: facts.requests_change(),
             droppable: facts.droppable(written, pods),
             overtaking: overtaking(written),
-            is_cut: !lowered(&target, [&branch.base]).is_empty(),
+            is_cut: !lowered(&target, [&facts.before]).is_empty(),
             untested_cut: untested.iter().find(|one| facts.is_cut(one)).cloned(),
             uncompared,
             unmeasured: facts.unmeasured_cuts(&changes),
@@ -338,6 +338,28 @@ impl Review {
             Some(HoldObstacle::Passing(_)) | None => {}
         }
         self
+    }
+
+    /// An earlier refusal stays.
+    #[must_use]
+    pub(crate) fn refused_for(self, objection: Option<Objection>) -> Self {
+        match objection {
+            Some(objection) if !matches!(self.decision, Decision::Refused(_)) => {
+                Self { decision: Decision::Refused(objection), ..self }
+            }
+            _ => self,
+        }
+    }
+
+    /// Whether `adopt` would let the merge deploy new values, and not hold the workload.
+    pub(crate) fn is_deployed_unheld(&self) -> bool {
+        let is_passed = Gate::Merge { require_canary: false }.action(self) == Action::Pass;
+        is_passed && self.new_pods().is_some() && !self.changes.is_empty()
+    }
+
+    /// Whether the branch lowers a value of a container, or removes a request.
+    pub(crate) fn has_decrease(&self) -> bool {
+        self.untested_cut.is_some() || !lowered(&self.changes, [&self.before]).is_empty()
     }
 
     /// Whether only a hold can keep the pods through the merge, now or after the canary.

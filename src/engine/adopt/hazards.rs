@@ -85,7 +85,7 @@ impl PreflightRunner<'_> {
         for hazard in &mut all {
             if restored.has(&hazard.value) {
                 hazard.excuse = Some(Excuse::Exempt);
-            } else if options.force && hazard.response(WritePath::Persist) == Response::Refuse {
+            } else if (options.force || options.is_merged) && hazard.response(WritePath::Persist) == Response::Refuse {
                 hazard.force();
             }
         }
@@ -109,9 +109,11 @@ impl PreflightRunner<'_> {
         let mut kept = kept_values(&of_undo, undo_path, &write, &replicas);
         kept.retain(|kept| restored.amount(&kept.slot).is_some());
         let tolerated = of_undo.iter().filter(|hazard| hazard.response(undo_path) != Response::KeepValue);
+        // The command names what it has overridden for a merged branch.
+        let named = of_runs.iter().filter(|hazard| !options.is_merged || hazard.excuse != Some(Excuse::Forced));
         AdoptionHazards {
             refusal,
-            warnings: [warnings(tolerated, undo_path), warnings(&of_runs, WritePath::Persist)].concat(),
+            warnings: [warnings(tolerated, undo_path), warnings(named, WritePath::Persist)].concat(),
             kept,
             all,
         }

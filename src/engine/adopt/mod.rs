@@ -1,6 +1,6 @@
-//! The adoption loop (read the state, get the next write from the core, perform it), and the gate that tells the deploy
-//! command when it may run.
+//! The adoption loop (read the state, get the next write from the core, perform it).
 
+mod gate;
 mod hazards;
 mod policies;
 pub(crate) mod preflight;
@@ -10,9 +10,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::iter;
 use jiff::Timestamp;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::gate::DeployGate;
 use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{ClusterError, KubeCluster};
@@ -21,8 +21,8 @@ use crate::core::model::suggestion::hint;
 use crate::core::record::journal::adoption::Adoption;
 use crate::core::rollout::adopt::{
     AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask, AdoptionWait,
-    AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
-    unused_revision,
+    AdoptionWrite, WorkloadSnapshot, disown_strategy, disown_template, dry_run_writes, end_hold, plan_adoption,
+    plan_undo, unused_revision,
 };
 
 /// How long to wait for a controller. It normally reacts within a second.
@@ -60,44 +60,6 @@ const FIRST_POD_LOST: &str = "the first pod that was prepared for the manifest h
 
 /// The time that a controller gets to see the writes of a preparation.
 const REACTION_TIME: Duration = Duration::from_secs(2);
-
-/// Tells the deploy command when the workload is held and applying its manifest is safe.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DeployGate {
-    /// Whether applying the manifest is safe; `None` until that is known.
-    readiness: watch::Sender<Option<bool>>,
-    cancelled: watch::Sender<bool>,
-}
-
-impl DeployGate {
-    /// Waits until it is known whether applying the manifest replaces no pod.
-    pub(crate) async fn ready(&self) -> bool {
-        self.readiness.subscribe().wait_for(Option::is_some).await.is_ok_and(|ready| *ready == Some(true))
-            && !self.is_cancelled()
-    }
-
-    /// Decides whether applying the manifest is safe. The result is final: only the first call has an effect.
-    pub(crate) fn resolve(&self, is_ready: bool) {
-        self.readiness.send_if_modified(|readiness| {
-            let is_first = readiness.is_none();
-            readiness.get_or_insert(is_ready);
-            is_first
-        });
-    }
-
-    pub(crate) fn is_ready(&self) -> bool {
-        *self.readiness.borrow() == Some(true) && !self.is_cancelled()
-    }
-
-    /// Cancels the wait for the manifest.
-    pub(crate) fn cancel(&self) {
-        self.cancelled.send_replace(true);
-    }
-
-    pub(crate) fn is_cancelled(&self) -> bool {
-        *self.cancelled.borrow()
-    }
-}
 
 /// Executes the tasks of an adoption.
 pub(super) struct AdoptionExecutor<'a> {
@@ -143,6 +105,10 @@ impl AdoptionExecutor<'_> {
             // resolve it.
             let manager = &self.cluster.workload_manager;
             let _ = self.write_until_done(request, |snapshot| disown_strategy(snapshot, manager)).await;
+        }
+        if !self.gate.restored().is_empty() {
+            let manager = &self.cluster.workload_manager;
+            let _ = self.write_until_done(request, |snapshot| disown_template(snapshot, manager)).await;
         }
         outcome
     }
@@ -239,15 +205,13 @@ impl AdoptionExecutor<'_> {
             self.gate.is_cancelled()
                 || deadline.is_some_and(|(wall, monotonic)| self.clock.now() >= wall || Instant::now() >= monotonic)
         };
+        let mut first_template = None;
         loop {
             let snapshot = match self.snapshot(request, &mut progress_at).await {
                 Ok(snapshot) => snapshot,
                 Err(outcome) => return outcome,
             };
-            let step = next_step(adoption, &snapshot);
-            if adoption.is_ready_for_manifest(&snapshot, &step) {
-                self.gate.resolve(true);
-            }
+            let (step, restored) = self.gate.step(adoption, &snapshot, &mut first_template);
             let needs_reaction = matches!(step, AdoptionStep::Prepare(_));
             match step {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
@@ -279,6 +243,7 @@ impl AdoptionExecutor<'_> {
                 AdoptionStep::Write(writes) | AdoptionStep::Prepare(writes) => match self
                     .try_write(request, writes)
                     .await
+                    .inspect(|is_done| self.gate.note_restored(restored, *is_done))
                 {
                     Ok(true) => (progress_at, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress_at.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,

@@ -6,6 +6,7 @@
 mod admission;
 pub(super) mod heaps;
 mod history;
+mod merge;
 mod recorded_run;
 
 use std::collections::BTreeMap;

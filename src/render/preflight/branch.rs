@@ -8,16 +8,15 @@ use crate::render::deploy;
 use crate::render::term::shell::Shell;
 use crate::render::term::text::{refspec_word, shell_quote};
 
+const START_AGAIN: &str =
+    "fetch, and make the change again on top of the deployed branch; it must have the template's values";
+const FORCE: &str = "to merge it anyway, run `adopt` with --force and without --require-canary";
+
 pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> {
     let commit = command("commit", workload);
     match objection {
         Objection::RequestAboveLimit { .. } => vec!["lower the request or raise the limit on the branch".into()],
-        Objection::Stale(_) => {
-            vec![
-                "fetch, and make the change again on top of the deployed branch; it must have the template's values"
-                    .into(),
-            ]
-        }
+        Objection::Stale(_) => vec![START_AGAIN.into()],
         Objection::Rejected(rejections) => {
             let allow = rejections.iter().map(|rejection| {
                 let revision = rejection.revision.chars().take(SHORT_LENGTH).collect::<String>();
@@ -50,7 +49,10 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             vec![hint!["to validate them: ", rollout.reading_git().with_flags(" --verify --keep-going")]]
         }
         Objection::LostIncrease(lost) => vec![deploy::keep(workload, lost), deploy::take_out_values(workload)],
-        Objection::UnknownRevision(_) => vec![hint!["if it is one of this repository: ", shell("git fetch --tags")]],
+        Objection::Hazard { .. } | Objection::Unchecked(_) => other_kind_hints(objection),
+        Objection::UnknownRevision(_) => {
+            vec![hint!["if this repository has it: ", shell("git fetch --tags")], FORCE.into()]
+        }
         Objection::BelowPin(_) => vec!["raise the value on the branch, or change the annotation first".into()],
         Objection::UntestedCut(_) => vec!["take the decrease out of the branch, or omit --require-canary".into()],
         Objection::Unmeasured(_) => vec![
@@ -67,5 +69,16 @@ pub(super) fn hints(workload: &WorkloadRef, objection: &Objection) -> Vec<Hint> 
             hint!["to add them to the branch: ", commit],
             hint!["to take them off the pods: ", command("rollback", workload)],
         ],
+    }
+}
+
+/// For a `CronJob`, a custom resource, or an object that kapr cannot tie to a workload.
+pub(crate) fn other_kind_hints(objection: &Objection) -> Vec<Hint> {
+    if let Objection::Hazard { remedies, can_be_forced, .. } = objection {
+        remedies.iter().cloned().chain(can_be_forced.then(|| FORCE.into())).collect()
+    } else if matches!(objection, Objection::NotAdmitted { .. } | Objection::Unchecked(_)) {
+        vec!["take the change out of the branch".into(), FORCE.into()]
+    } else {
+        vec!["take the change out of the branch, or omit --require-canary".into()]
     }
 }

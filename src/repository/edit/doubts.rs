@@ -38,8 +38,14 @@ pub(super) fn about_source(
 ) -> Doubts {
     let source = scope.source;
     let mut doubts = about_rendering(source, output).with(source.doubts.clone());
-    if !doubts.is_empty() && source.rendered.is_none() && has_unknown_defaults(scope, current) {
-        doubts.add(Doubt::MayDropPreset);
+    if !doubts.is_empty() && source.rendered.is_none() {
+        let is_chart = matches!(source.resolved.leaf, Build::Helm(_));
+        let is_named = !source.naming.values_paths.is_empty() || !options.naming.values_paths.is_empty();
+        if may_drop_preset(scope, current, desired) {
+            doubts.add(Doubt::MayDropPreset);
+        } else if is_chart && !is_named && !is_key_proven(scope, current, desired) {
+            doubts.add(Doubt::UnprovenKey);
+        }
     }
 
     // Plugins are never run, so only equal resources show that one leaves them alone. The source of a take-out has the
@@ -92,11 +98,23 @@ pub(crate) fn about_change(scope: Scope<'_>, change: &Change<'_>) -> Doubts {
     risks.doubts.with(about_release).with(unread::doubt(scope, values, &unread, replaced))
 }
 
-/// Whether a container has resources in the cluster, and none in the source.
-fn has_unknown_defaults(scope: Scope<'_>, current: &ContainerResources) -> bool {
-    let is_set =
-        |name| json::container_resources(&scope.subject.live.workload, name).is_some_and(|live| !live.is_empty());
-    current.iter().any(|(name, values)| values.is_empty() && is_set(name.as_str()))
+/// Whether a container has no resources in the source, and the cluster has a value that the edit does not set.
+fn may_drop_preset(scope: Scope<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
+    current.iter().filter(|(_, values)| values.is_empty()).any(|(name, _)| {
+        let live = json::container_resources(&scope.subject.live.workload, name).unwrap_or_default();
+        let written = desired.get(name).copied().unwrap_or_default();
+        live.present().any(|(key, _)| written.get(key).is_none())
+    })
+}
+
+/// Whether each block has a live amount, or the live container already has what replaces it.
+fn is_key_proven(scope: Scope<'_>, current: &ContainerResources, desired: &ContainerResources) -> bool {
+    current.iter().all(|(name, values)| {
+        let live = json::container_resources(&scope.subject.live.workload, name).unwrap_or_default();
+        let is_known =
+            |key, amount| [Some(amount), desired.get(name).and_then(|one| one.get(key))].contains(&live.get(key));
+        values.present().any(|(key, amount)| live.get(key).is_some() && is_known(key, amount))
+    })
 }
 
 /// Whether each amount of the source is the live or the desired one.

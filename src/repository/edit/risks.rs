@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 use super::generated::{is_marked, marked_generator};
 use super::locations::EditLocation;
 use super::verify::Verifier;
+use crate::core::model::resources::Resources;
 use crate::repository::identify::Scope;
 use crate::repository::identify::installed::doubt_about_replaced_values;
+use crate::repository::identify::installed::had_live_resources;
+use crate::repository::json;
 use crate::repository::readers::Relation;
 use crate::repository::readers::config_maps::may_be_overridden;
 use crate::repository::readers::trial::{Affected, TrialEdit};
@@ -83,7 +86,11 @@ impl Risks {
         let merge_base = options.take_out.as_ref().map(|take_out| &*take_out.base_files);
         self.doubts = self.doubts.clone().with(doubt_about_replaced_values(scope, edits, file, merge_base));
         if may_be_overridden(scope, Snapshot { edits, ..scope.snapshot }) {
-            self.doubts.add(Doubt::OptionalTargetPath);
+            let containers = json::containers(scope.subject.live.with_pods());
+            let all =
+                containers.map(|(_, container)| (json::string(&container["name"]).to_owned(), Resources::default()));
+            let is_without_effect = had_live_resources(scope.subject, scope.source, &all.collect());
+            self.doubts.add(Doubt::OptionalTargetPath { is_without_effect });
         }
         self.doubts.check(scope.source.basis, scope.subject.workload, file)
     }
@@ -105,6 +112,10 @@ impl Risks {
                 Relation::Unused => {
                     self.doubts.add(Doubt::UnusedEnvironmentChanges { environment: label });
                     continue;
+                }
+                Relation::Possible if is_decrease && !options.may_lower_others() => {
+                    let other = format!("{label}, if that takes its resources from there");
+                    return Err(PlacementError::Shared { file, other, is_observed: false });
                 }
                 Relation::Possible => {
                     self.doubts.add(Doubt::MayReadFile { reader: label, file });

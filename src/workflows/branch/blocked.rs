@@ -11,6 +11,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::{Hint, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
+use crate::core::preflight::branch::objection::Objection;
 use crate::core::review::{Action, Droppable, Gate, overtaking};
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
@@ -103,7 +104,10 @@ impl Survey {
             if let Action::Refuse(objection) = self.gate.action(&review)
                 && let Some(other) = self.other_sources.iter().find(|other| other.renders(object))
             {
-                let droppable = Droppable::cuts_of(&other.source.values);
+                // Admission may reject an increase.
+                let values = &other.source.values;
+                let is_rejected = matches!(objection, Objection::NotAdmitted { .. });
+                let droppable = if is_rejected { Droppable::all_of(values) } else { Droppable::cuts_of(values) };
                 blockers.insert(other.reference.clone(), Blocker { reason: objection.message(), droppable });
             }
         }

@@ -4,15 +4,17 @@
 //! |---|---|
 //! | differs from that of the deployed branch, or the workload is selected | every finding |
 //! | is the same, but may be pushed and not deployed yet | a rejected value, and the loss of an increase that only the pods have |
+//! | is the same, and of another Helm release than those that are deployed | nothing |
 //! | cannot be rendered | only the values of `commit -f` |
 //!
-//! If the manifest is the same, a hotfix in the template only gets a warning: the deploy has nothing new to apply.
+//! If the manifest is the same, a hotfix in the template is only `exposed`: the deploy need not apply it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deployed::Deployed;
 use super::reach::DeployReach;
 use super::reader::file_sets::FileSet;
+use super::reader::releases::DeployedReleases;
 use super::{BranchReader, Identity, MAX_NAMES, Reading};
 use crate::cli::session::{Session, read_concurrently};
 use crate::core::base::name_list::name_list;
@@ -37,6 +39,8 @@ pub(crate) struct Watched {
     pub source: Source,
     /// The increases that it loses if the command applies the checkout's manifest, which the command need not do.
     pub exposed: Vec<Lowering>,
+    /// Unset for another Helm release than those that are deployed. It is rendered only if its template changes.
+    pub is_in_reach: bool,
 }
 
 /// What the repository has for a workload.
@@ -50,6 +54,7 @@ pub(crate) enum Source {
     Concerned,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the checkout")]
 pub(crate) struct DeployForecast {
     pub template: ContainerResources,
     /// The values of the deployed branch.
@@ -60,6 +65,8 @@ pub(crate) struct DeployForecast {
     pub changes_other_fields: bool,
     /// It is not on the deployed branch yet, and a review may follow.
     pub is_on_branch: bool,
+    /// Each commit that changes its files is an undo.
+    pub is_undo: bool,
     pub findings: Findings,
     /// Those of its source.
     pub files: FileSet,
@@ -83,7 +90,16 @@ impl Watched {
     fn of(state: WorkloadState) -> Option<Self> {
         let live = state.workload.clone()?;
         let running = Running::of(&live, &state.pods, &state.record, &state.standing);
-        Some(Self { state, live, running, forecast: None, problem: None, source: Source::Absent, exposed: Vec::new() })
+        Some(Self {
+            state,
+            live,
+            running,
+            forecast: None,
+            problem: None,
+            source: Source::Absent,
+            exposed: Vec::new(),
+            is_in_reach: true,
+        })
     }
 
     pub(crate) fn is_synced(&self) -> bool {
@@ -127,10 +143,11 @@ impl BranchReader {
         session: &Session,
         all: &mut [Watched],
         reach: &DeployReach,
+        releases: &DeployedReleases,
     ) -> CommandResult<()> {
         read_sources_ahead(session, all.iter().map(|watched| &watched.live.reference)).await;
         for watched in all {
-            match Box::pin(self.forecast(watched, reach)).await {
+            match Box::pin(self.forecast(watched, reach, releases)).await {
                 Err(error) if !matches!(error.kind, ErrorKind::Stopped(_)) => {
                     watched.problem = Some(format!("{:#}", error.error));
                 }
@@ -140,7 +157,12 @@ impl BranchReader {
         Ok(())
     }
 
-    async fn forecast(&self, watched: &mut Watched, reach: &DeployReach) -> CommandResult<()> {
+    async fn forecast(
+        &self,
+        watched: &mut Watched,
+        reach: &DeployReach,
+        releases: &DeployedReleases,
+    ) -> CommandResult<()> {
         let workload = &watched.live.reference;
         let mut reading = Box::pin(self.read_with_owners(workload)).await?.reading;
         // A check of the branch, such as of its merge base, may have failed while the manifest itself can be compared.
@@ -170,6 +192,10 @@ impl BranchReader {
             Reading::Read(source) if source.values.pinned.is_some() => return Ok(()),
             Reading::Untouched(deployed) if deployed.pinned.is_some() => return Ok(()),
             Reading::Removed(_) => return Ok(()),
+            Reading::Untouched(_) if !self.is_in_reach(releases, workload).await? => {
+                watched.is_in_reach = false;
+                return Ok(());
+            }
             // The deployed branch may have added its source.
             Reading::Absent | Reading::Read(_) | Reading::Untouched(_) => {
                 return self.forecast_unchanged(watched, reach).await;
@@ -187,6 +213,7 @@ impl BranchReader {
             changes_template: true,
             changes_other_fields: !values.other_changes.is_empty(),
             is_on_branch: !values.checkout.is_deployed_branch(),
+            is_undo: source.is_undo,
             deployed: values.deployed.clone(),
             files: source.files.clone(),
             changed_files: self.shared(&(&*source.inputs & &source.deployed.changed)),
@@ -242,6 +269,7 @@ impl BranchReader {
             changes_template: false,
             changes_other_fields: false,
             is_on_branch: false,
+            is_undo: false,
             deployed: merged.values,
             files: merged.files,
             changed_files: FileSet::default(),

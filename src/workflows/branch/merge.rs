@@ -13,7 +13,8 @@ use crate::core::model::suggestion::{drop_blocked, hint, shell};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::record::journal::{Record, Run};
-use crate::core::review::{Action, Gate, Passage, Review};
+use crate::core::review::{Action, Gate, Passage};
+use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::git::Git;
 use crate::workflows::branch::remote_tip::PendingMerge;
@@ -39,12 +40,13 @@ pub(crate) async fn check(
     selection: &SelectionArgs,
     args: &GitArgs,
     session: &Session,
-    allow_unhealthy: bool,
+    options: AdoptOptions,
 ) -> CommandResult<AllowedMerge> {
     let session = &session.snapshot();
     let gate = Gate::Merge { require_canary: args.require_canary };
     let (git, reader) = args.open(session).await?;
-    let mut survey = Survey::new(gate, allow_unhealthy);
+    let mut survey = Survey::new(gate, options.allow_unhealthy);
+    survey.force = options.force;
     Box::pin(survey.read_selection(selection, session, &git, &reader)).await?;
     let mut waiting = Vec::new();
     for deployed in &survey.deployed {
@@ -65,9 +67,7 @@ pub(crate) async fn check(
     session.warn(&survey.warnings(session, &git, &reader.head).await?);
     survey.print_start_over(session, &reader).await?;
     let held = survey.reviews().filter(|(_, review)| gate.action(review) == Action::Hold);
-    // A pinned owner or a branch that is merged already deploys nothing.
-    let is_deployed_unheld = |review: &Review| gate.action(review) == Action::Pass && review.new_pods().is_some();
-    let not_held = survey.reviews().filter(|(_, review)| is_deployed_unheld(review) && !review.changes.is_empty());
+    let not_held = survey.reviews().filter(|(_, review)| review.is_deployed_unheld());
     let not_held = not_held.map(|(workload, review)| (workload.clone(), review.changes.clone())).collect();
     let to_hold = held.map(|(workload, _)| workload.clone()).collect::<Vec<_>>();
 

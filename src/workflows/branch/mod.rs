@@ -27,6 +27,7 @@ pub(crate) mod blocked;
 mod deployed;
 pub(crate) mod file;
 pub(crate) mod forecast;
+pub(crate) mod hazards;
 mod hold;
 pub(crate) mod ignored;
 pub(crate) mod merge;
@@ -50,6 +51,7 @@ use std::collections::BTreeMap;
 
 use futures::stream::{StreamExt as _, iter};
 
+pub(crate) use self::reader::deploy::TakenBack;
 pub(crate) use self::reader::namesakes::{Chosen, Identity};
 pub(crate) use self::reader::{BranchReader, Reading};
 pub(crate) use self::survey::{Survey, combined};

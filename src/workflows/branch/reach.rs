@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::forecast::{Watched, unless_stopped};
+use super::reader::releases::DeployedReleases;
 use super::{BranchReader, Chosen};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::resources::{manifests, namespaces};
@@ -34,6 +35,10 @@ pub(crate) struct DeployReach {
     pub decided: BTreeSet<WorkloadRef>,
     /// The files of the selected workloads that are `decided`.
     pub decided_files: BTreeSet<String>,
+    /// Those whose new values the gate has judged.
+    pub judged: BTreeSet<WorkloadRef>,
+    /// The namespaces whose `CronJob`s it has judged.
+    pub judged_namespaces: BTreeSet<String>,
 }
 
 impl DeployReach {
@@ -52,17 +57,22 @@ impl DeployReach {
         let mut all = Watched::read_all(session, &(&near - &self.decided)).await?;
         let Some(reader) = reader else { return Ok(all) };
 
-        Box::pin(reader.forecast_all(session, &mut all, self)).await?;
+        let of_files = self.of_files.iter().map(|proposal| &proposal.workload);
+        let deployed =
+            self.selected.iter().chain(&self.proposed).chain(&self.judged).chain(of_files).cloned().collect();
+        let releases = Box::pin(reader.deployed_releases(&deployed)).await;
+        let releases = &unless_stopped(session, "other releases", releases)?.unwrap_or_default();
+        Box::pin(reader.forecast_all(session, &mut all, self, releases)).await?;
         self.spare_other_releases(&mut all);
 
-        let far = match Box::pin(undeployed_elsewhere(session, reader, &near, self.precedes_deploy)).await {
+        let far = match Box::pin(undeployed_elsewhere(session, reader, &near, releases, self.precedes_deploy)).await {
             // A role for one namespace need not list them.
             Err(error) if error.is_forbidden() => BTreeSet::new(),
             found => unless_stopped(session, "other namespaces", found)?.unwrap_or_default(),
         };
         let mut far = Watched::read_all(session, &far).await?;
         far.retain(|watched| watched.running.is_at_risk());
-        Box::pin(reader.forecast_all(session, &mut far, self)).await?;
+        Box::pin(reader.forecast_all(session, &mut far, self, releases)).await?;
         // Without a sync, only the command decides which namespaces it deploys to.
         for watched in far.iter_mut().filter(|watched| !watched.is_synced()) {
             watched.forecast = None;
@@ -130,6 +140,7 @@ async fn undeployed_elsewhere(
     session: &Session,
     reader: &BranchReader,
     known: &BTreeSet<WorkloadRef>,
+    releases: &DeployedReleases,
     includes_unsynced: bool,
 ) -> CommandResult<BTreeSet<WorkloadRef>> {
     let mut records = session.store.list(None).await?;
@@ -140,7 +151,7 @@ async fn undeployed_elsewhere(
     let mut undeployed = BTreeSet::new();
     for (workload, object) in manifests::list(&session.connection.read, &at_risk.collect()).await? {
         let is_wanted = includes_unsynced || ManagedBy::of(&object["metadata"]).is_some_and(ManagedBy::syncs_git);
-        if is_wanted && Box::pin(reader.may_await_deploy(&workload, object)).await? {
+        if is_wanted && Box::pin(reader.may_await_deploy(&workload, object, releases)).await? {
             undeployed.insert(workload);
         }
     }

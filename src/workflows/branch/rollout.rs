@@ -53,6 +53,7 @@ pub(crate) async fn resolve(rollout: &RolloutArgs, session: &Session) -> Command
     let require_canary = git_args.require_canary;
     let mut survey = Survey::new(Gate::Rollout { require_canary }, args.policy.allow_unhealthy == Some(true));
     survey.asks_admission = rollout.dry_run != DryRun::Client;
+    survey.force = rollout.force.force;
     survey.skips_finished = rollout.skips_finished();
     survey.may_add_requests = args.policy.allow_one_way == Some(true);
     Box::pin(survey.read_selection(rollout.selection(), session, &git, &reader)).await?;

@@ -167,7 +167,14 @@ impl Survey {
     /// What the selection says about the reach of the merge.
     pub(super) fn reach(&self) -> DeployReach {
         let namespaces = self.namespaces_with_sources().into_iter().map(str::to_owned).collect();
-        DeployReach { namespaces, chosen: self.chosen.clone(), ..DeployReach::default() }
+        let judged = self.reviews().filter(|(_, review)| review.new_pods().is_some());
+        DeployReach {
+            namespaces,
+            chosen: self.chosen.clone(),
+            judged: judged.map(|(workload, _)| workload.clone()).collect(),
+            judged_namespaces: self.whole_namespaces.clone(),
+            ..DeployReach::default()
+        }
     }
 
     /// Whether the selection may span namespaces, so that a workload is shown with its namespace.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::deployed::{Deployed, Problem};
+use super::hazards::{cron_job_objection, hazard_objection};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
@@ -15,15 +16,18 @@ use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::hint;
+use crate::core::model::workload::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
+use crate::core::preflight::branch::objection::Objection;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review};
+use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review, Untested};
 use crate::core::rollout::final_check::{FinalCheck, Live};
 use crate::error::{CommandError, CommandResult};
+use crate::render::preflight::branch::other_kind_hints;
 use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
 use crate::repository::CONFIG_FILE;
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
@@ -49,8 +53,10 @@ pub(super) struct Touched {
 pub(crate) struct Survey {
     pub(super) gate: Gate,
     allow_unhealthy: bool,
-    /// That takes a server dry run.
+    /// That takes a server dry run. Without it, no hazard is read either.
     pub(super) asks_admission: bool,
+    /// `--force`.
+    pub(super) force: bool,
     /// `--allow-one-way`.
     pub(super) may_add_requests: bool,
     /// `rollout --keep-going` asks nothing more about a workload whose canary has passed.
@@ -64,6 +70,8 @@ pub(crate) struct Survey {
     unknown: Vec<(WorkloadRef, Review)>,
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
+    /// Those of which it has no known source, and that no owner syncs from elsewhere.
+    without_source: Vec<WorkloadRef>,
     /// The sources of `CronJob`s and custom resources that the branch touches.
     pub(super) other_sources: Vec<OtherSource>,
     /// The other objects that the merge changes.
@@ -88,6 +96,7 @@ impl Survey {
             gate,
             allow_unhealthy,
             asks_admission: true,
+            force: false,
             may_add_requests: false,
             skips_finished: false,
             touched: Vec::new(),
@@ -96,6 +105,7 @@ impl Survey {
             removed: Vec::new(),
             unknown: Vec::new(),
             untouched: Vec::new(),
+            without_source: Vec::new(),
             other_sources: Vec::new(),
             outside: BTreeMap::new(),
             whole_namespaces: BTreeSet::new(),
@@ -119,7 +129,11 @@ impl Survey {
             Box::pin(self.drop_uninvolved(reader)).await?;
         }
         for namespace in self.whole_namespaces.clone() {
-            for other in Box::pin(reader.other_sources(&namespace)).await? {
+            for mut other in Box::pin(reader.other_sources(&namespace)).await? {
+                if self.reads_hazards() {
+                    let OtherSource { reference, source, .. } = &other;
+                    other.objection = Box::pin(cron_job_objection(session, reference, source, self.force)).await?;
+                }
                 self.add_deployed(&other.source.deployed);
                 self.other_sources.push(other);
             }
@@ -151,6 +165,11 @@ impl Survey {
             progress::update(index + 1, workloads.len());
             let reading = self.read_source(reader, workload).await;
             readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
+        }
+        for (workload, _) in readings.iter().filter(|(_, full)| matches!(full.reading, Reading::Absent)) {
+            let live = self.unless_passed(workload, session.find_workload(workload).await)?.flatten();
+            let is_unsynced = live.is_some_and(|live| !live.managed_by.is_some_and(ManagedBy::syncs_git));
+            self.without_source.extend(is_unsynced.then(|| (*workload).clone()));
         }
         Box::pin(self.read_merged(session, reader, &mut readings)).await?;
         for (workload, full) in &mut readings {
@@ -222,14 +241,16 @@ impl Survey {
             Reading::Untouched(deployed) => {
                 self.add_deployed(&deployed);
                 match unknown_revision {
-                    Some(revision) => self.unknown.push((workload, Review::with_unknown_revision(None, revision))),
+                    Some(revision) => {
+                        self.unknown.push((workload, self.with_unknown_revision(None, revision, &deployed)));
+                    }
                     None => self.untouched.push(workload),
                 }
             }
             Reading::Read(source) => {
                 self.add_deployed(&source.deployed);
                 if let Some(revision) = unknown_revision {
-                    review = Some(Review::with_unknown_revision(review, revision));
+                    review = Some(self.with_unknown_revision(review, revision, &source.deployed));
                 }
                 if let Some(review) = &mut review {
                     review.has_other_image = source.delivery.other_image.is_some();
@@ -237,6 +258,21 @@ impl Survey {
                 self.touched.push(Touched { workload, source, review });
             }
         }
+    }
+
+    fn with_unknown_revision(&self, review: Option<Review>, revision: String, deployed: &Deployed) -> Review {
+        let is_refused = self.refuses_unchecked() && !deployed.is_only_undone();
+        let objection = is_refused.then(|| Objection::UnknownRevision(revision.clone()));
+        Review::with_unknown_revision(review, revision).refused_for(objection)
+    }
+
+    /// Whether a decrease that kapr cannot judge stops the command.
+    const fn refuses_unchecked(&self) -> bool {
+        matches!(self.gate, Gate::Merge { .. }) && !self.force
+    }
+
+    fn reads_hazards(&self) -> bool {
+        self.asks_admission && self.gate != Gate::Commit
     }
 
     /// Finds the changed objects that are none of the workloads that were read.
@@ -299,7 +335,20 @@ impl Survey {
         }
 
         let conditions = self.conditions(session, &present, live, &review, source).await?;
-        Ok(Some(review.under(conditions)))
+        let mut review = review.under(conditions);
+        if source.is_undo || present.is_undoing() && review.decision == Decision::Validated {
+            return Ok(Some(review));
+        }
+
+        if self.refuses_unchecked() && review.new_pods().is_some() {
+            let doubts = source.doubts.harmful(review.has_decrease());
+            review = review.refused_for(doubts.text().map(Objection::Unchecked));
+        }
+        if self.reads_hazards() && review.is_deployed_unheld() {
+            let objection = Box::pin(hazard_objection(session, &present, &review.changes, self.force)).await;
+            review = review.refused_for(objection);
+        }
+        Ok(Some(review))
     }
 
     async fn conditions(
@@ -320,7 +369,9 @@ impl Survey {
         conditions.obstacle =
             Box::pin(hold::obstacle(session, present, review, &source.after, self.gate, self.allow_unhealthy)).await?;
         let values = review.values_to_admit();
-        if self.asks_admission && !values.is_empty() {
+        // The preflight of a hold asks admission too, whatever the flags.
+        let is_forced = self.force && matches!(self.gate, Gate::Merge { .. });
+        if self.asks_admission && !is_forced && !values.is_empty() {
             let change = TemplateChange::new(live, pods, standing, &values);
             let next_pod = match self.gate {
                 Gate::Merge { .. } => session.preflight().require_next_pod(live, &change).await?,
@@ -387,7 +438,8 @@ impl Survey {
                 ObjectChange::Changed { resources, .. } if may_be_selected && !is_resizable => {
                     // Another environment may have a namesake, which frees nothing here.
                     let review = match self.other_sources.iter().find(|other| other.renders(object)) {
-                        Some(live) => Review::of_other_kind(resources, live.requests),
+                        Some(live) => Review::of_other_kind(resources, live.requests)
+                            .map(|review| review.refused_for(live.objection.clone())),
                         None => Review::not_resizable(resources),
                     };
                     review.unwrap_or_else(Review::outside_selection)
@@ -400,9 +452,28 @@ impl Survey {
                 }
             };
             let new_pods = if let ObjectChange::Changed { new_pods, .. } = change { Some(*new_pods) } else { None };
-            let review = review.with_new_pods(new_pods);
+            let review = review.with_new_pods(new_pods).refused_for(self.unchecked_decrease(object, change));
             (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
         })
+    }
+
+    /// A decrease that a canary could test, if kapr could tie it to its workload.
+    fn unchecked_decrease(&self, object: &RenderedObject, change: &ObjectChange) -> Option<Objection> {
+        let ObjectChange::Changed { resources, .. } = change else { return None };
+        let cut = resources.iter().find(|change| change.is_cut())?;
+        let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == object.kind);
+        if !is_resizable || !self.refuses_unchecked() || self.deployed.iter().any(|deployed| deployed.is_only_undone())
+        {
+            return None;
+        }
+
+        if self.is_unlisted(object) {
+            return Some(Objection::Unchecked(Untested::Unlisted(cut.clone()).to_string()));
+        }
+        // A manifest without a namespace may be another environment's.
+        let workload = self.without_source.iter().find(|one| object.namespace.is_some() && object.may_be(one))?;
+        let source = &object.source;
+        Some(Objection::Unchecked(format!("{cut}, and kapr cannot tell whether {source} deploys {workload}")))
     }
 
     /// Whether the list has failed that would show if the object is selected.
@@ -427,10 +498,8 @@ impl Survey {
     pub(super) fn refusals_of_other_kinds(&self) -> impl Iterator<Item = CommandError> {
         self.other_objects().filter_map(|(object, review)| {
             let Action::Refuse(objection) = self.gate.action(&review) else { return None };
-            Some(
-                CommandError::refused(hint![format!("{object}: "), objection.message()])
-                    .hint("take the change out of the branch, or omit --require-canary"),
-            )
+            let error = CommandError::refused(hint![format!("{object}: "), objection.message()]);
+            Some(CommandError { hints: other_kind_hints(&objection), ..error })
         })
     }
 

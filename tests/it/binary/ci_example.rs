@@ -21,6 +21,7 @@ struct Workflow {
     team: Team,
     script: String,
     prometheus: String,
+    requires_canary: bool,
 }
 
 impl Workflow {
@@ -33,7 +34,7 @@ impl Workflow {
         let recommend = format!("recommend -n shop --prometheus-url={prometheus}");
         let is_scraped = async || (!team.kapr(&recommend, 0).contains("none of the running")).then_some(());
         eventually("the first scrape of the pods", is_scraped).await;
-        let workflow = Self { team, script: script.to_owned(), prometheus };
+        let workflow = Self { team, script: script.to_owned(), prometheus, requires_canary: true };
         workflow.run(propose, 0);
         assert_eq!(workflow.file("state"), "OPEN");
         workflow
@@ -53,6 +54,7 @@ impl Workflow {
         command.args(line.split(' ')).current_dir(&self.team.tree.root).env_clear().envs(GIT_ENV).env("PATH", path);
         command.env("HOME", home).env("KUBECONFIG", home.join("config")).env("NAMESPACE", "shop");
         command.env("KAPR_PROMETHEUS_URL", &self.prometheus).stdin(Stdio::null());
+        command.envs((!self.requires_canary).then_some(("REQUIRE_CANARY", "false")));
         command
     }
 
@@ -131,6 +133,51 @@ async fn the_example_workflow_merges_the_values_that_pass() {
     workflow.complete_the_cycle().await;
     assert_eq!(workflow.remote(&["ls-tree", "-r", "--name-only", "main"]), "api.yaml\nweb.yaml\n");
     assert!(!workflow.team.kapr("status -n shop -o name", 0).contains("other"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs jq"]
+async fn a_week_merges_harmless_values_without_pods_and_drops_the_others() {
+    let workflow = Workflow { requires_canary: false, ..Workflow::start(SCRIPT, "propose").await };
+    let Team { tree, cluster, .. } = &workflow.team;
+    let idle = |name: &str| {
+        tree.text("api.yaml")
+            .replace("name: api", &format!("name: {name}"))
+            .replace("app: api", &format!("app: {name}"))
+    };
+    tree.git(&["switch", "--quiet", "main"]);
+    let pinned =
+        idle("pinned").replace("namespace: shop", "namespace: shop, annotations: {kapr.dev/min: requests.cpu=80m}");
+    let pod = "{restartPolicy: Never, containers: [{name: app, image: app, resources: {requests: {cpu: 100m}}}]}";
+    let backup = format!(
+        "apiVersion: batch/v1\nkind: CronJob\nmetadata: {{name: backup, namespace: shop}}\n\
+         spec: {{schedule: '@yearly', jobTemplate: {{spec: {{template: {{spec: {pod}}}}}}}}}\n"
+    );
+    let added = [("idle.yaml", idle("idle")), ("pinned.yaml", pinned), ("backup.yaml", backup)];
+    for (file, manifest) in &added {
+        tree.put(file, &manifest.replace("replicas: 1", "replicas: 0"));
+        cluster.sandbox.apply_yaml(&tree.text(file)).await.unwrap();
+    }
+    tree.git(&["add", "."]);
+    tree.git(&["commit", "--quiet", "--message=Add workloads without pods"]);
+    tree.git(&["push", "--quiet", "origin", "main"]);
+
+    tree.git(&["switch", "--quiet", BRANCH]);
+    tree.git(&["merge", "--quiet", "--no-edit", "main"]);
+    for (file, _) in &added {
+        tree.put(file, &tree.text(file).replace("cpu: 100m", "cpu: 50m"));
+    }
+    tree.git(&["commit", "--quiet", "--all", "--message=Lower them too"]);
+    tree.git(&["push", "--quiet", "origin", BRANCH]);
+
+    let mut apply = workflow.apply_until_merged().await;
+    let on_main = |file: &str| workflow.remote(&["show", &format!("main:{file}")]);
+    for file in ["web.yaml", "idle.yaml", "backup.yaml"] {
+        cluster.sandbox.apply_yaml(&on_main(file)).await.unwrap();
+    }
+    assert_eq!(apply.wait().unwrap().code(), Some(8), "{}", workflow.file("apply.log"));
+    assert_eq!(added.map(|(file, _)| on_main(file).contains("cpu: 50m")), [true, false, true]);
+    assert_eq!(workflow.state_of("web"), "Persisted");
 }
 
 #[rstest::rstest]

@@ -23,6 +23,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
 use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::record::current::supplied_values;
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::{Direction, Standing};
@@ -101,6 +102,7 @@ impl Findings {
 impl Running {
     /// `pods` may include pods of other workloads.
     pub(crate) fn of(workload: &WorkloadView, pods: &[PodView], record: &Record, standing: &Standing) -> Self {
+        let supplied = supplied_values(workload, pods, record);
         let pods = pods.iter().filter(|pod| workload.has_replica(pod)).collect::<Vec<_>>();
         let validated = standing.values();
         let runs = record.all_runs();
@@ -123,7 +125,7 @@ impl Running {
                     amount,
                     is_from_branch: last_run.is_some_and(|run| run.started.is_from_git()),
                     in_template,
-                    by_default: pods.iter().find_map(|pod| amount_on(pod, &slot)).filter(|_| in_template.is_none()),
+                    by_default: supplied.amount(&slot),
                     earlier: earlier_amount(workload, &slot),
                     since: released_at(workload, &slot).max(by_run),
                 };
@@ -252,6 +254,11 @@ impl Lowering {
     /// `limits.memory of app from 1Gi to 512Mi`, for each.
     pub(crate) fn list(all: &[Self]) -> String {
         all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The amounts after it. A removed value has none.
+    pub(crate) fn new_values(all: &[Self]) -> ContainerResources {
+        all.iter().filter_map(|one| Some(Setting { slot: one.slot.clone(), amount: one.new? })).collect()
     }
 
     /// The amounts that the pods have.

@@ -69,11 +69,19 @@ pub enum Objection {
     NotHeldNow(Hint),
     /// Only against a merge.
     Unvalidated(Unvalidated),
+    /// Only against a merge: a decrease that gets no canary or no hold is known to be harmful.
+    Hazard {
+        reason: String,
+        remedies: Vec<Hint>,
+        can_be_forced: bool,
+    },
+    /// Only against a merge: kapr cannot tell what a decrease does, for this reason.
+    Unchecked(String),
     /// Only with `--require-canary`.
     BelowPin(Vec<String>),
     /// Only with `--require-canary`.
     UntestedCut(String),
-    /// Only with `--require-canary`.
+    /// Only against a merge, or with `--require-canary`.
     UnknownRevision(String),
     /// Only against a merge with `--require-canary`: the canary of these decreases had no data.
     Unmeasured(ContainerResources),
@@ -109,6 +117,7 @@ impl Objection {
             self,
             Self::EmptyUndo { .. }
                 | Self::NoPods(_)
+                | Self::Hazard { .. }
                 | Self::NotHeldNow(_)
                 | Self::Unhealthy { .. }
                 | Self::NotAdmitted { .. }
@@ -141,6 +150,8 @@ impl Objection {
             Self::NotHeldNow(_) => "NotHeldNow",
             Self::Unreadable(_) => "Unreadable",
             Self::Unvalidated(_) => "Unvalidated",
+            Self::Hazard { .. } => "Hazard",
+            Self::Unchecked(_) => "Unchecked",
             Self::BelowPin(_) => "BelowPin",
             Self::UntestedCut(_) => "UntestedCut",
             Self::UnknownRevision(_) => "UnknownRevision",
@@ -179,6 +190,7 @@ impl Objection {
             Self::NotHeldNow(reason) => return hint!["the merge has to wait: ", reason],
             Self::Unreadable(reason) => format!("its source cannot be read: {reason}"),
             Self::Unvalidated(unvalidated) => unvalidated.to_string(),
+            Self::Hazard { reason, .. } | Self::Unchecked(reason) => reason.clone(),
             Self::BelowPin(violations) => violations.join("; "),
             Self::UnknownRevision(name) => format!("revision {name} may have a decrease, and this clone lacks it"),
             Self::Unmeasured(values) => describe_without_data(values),

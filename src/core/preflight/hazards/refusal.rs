@@ -4,6 +4,7 @@ use super::{Evidence, Hazard, Response, WritePath};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::suggestion::{Hint, Suggestion, hint};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::objection::Objection;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Refusal {
@@ -42,6 +43,15 @@ impl Refusal {
     /// For a message that has no hints.
     pub(crate) fn with_remedies(&self) -> String {
         self.hazards.iter().map(Hazard::with_remedy).collect::<Vec<_>>().join("; also, ")
+    }
+
+    pub(crate) fn against_merge(&self, workload: &WorkloadRef) -> Objection {
+        let reasons = self.hazards.iter().map(ToString::to_string).collect::<Vec<_>>();
+        Objection::Hazard {
+            reason: reasons.join("; "),
+            remedies: self.hints(workload),
+            can_be_forced: !self.is_denial(),
+        }
     }
 
     pub(crate) fn hints(&self, workload: &WorkloadRef) -> Vec<Hint> {

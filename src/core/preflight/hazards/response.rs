@@ -13,6 +13,8 @@ pub(crate) enum WritePath {
     Continue,
     /// `adopt` and `--persist`.
     Persist,
+    /// A merge or deploy that brings values without a hold: to a `CronJob`, a workload without pods, or one that is not selected.
+    Merge,
     /// `rollback`, and the `adopt` that writes its values to the template. `returns_to_run` is set for `--to-run`.
     Undo { returns_to_run: bool },
     /// An `adopt` whose manifest finishes an undo, so that it cannot leave a value out.
@@ -46,8 +48,10 @@ impl Hazard {
         let is_judged = self.excuse.is_none();
         let is_known_harm = is_judged && self.harm().is_some();
         match (path, &self.evidence) {
-            (P::Start | P::Continue | P::Persist, _) if self.excuse == Some(Excuse::Forced) => Response::Warn,
-            (P::Start | P::Persist, _) if is_known_harm => Response::Refuse,
+            (P::Start | P::Continue | P::Persist | P::Merge, _) if self.excuse == Some(Excuse::Forced) => {
+                Response::Warn
+            }
+            (P::Start | P::Persist | P::Merge, _) if is_known_harm => Response::Refuse,
             // A kill at the new limit fails the run instead, which denies the value.
             (P::Continue, E::Killed { is_new: false, .. } | E::KilledInRun { .. }) => Response::Warn,
             (P::Continue, E::Known { harm: Harm::Kill { limit, .. }, .. }) if *limit == self.value.amount => {
@@ -56,7 +60,7 @@ impl Hazard {
             (P::Continue, _) if is_known_harm => Response::RollBack,
             // These hold for an increase and for a revert too.
             (P::Start, E::Heap { is_certain: true, is_in_place: true, .. })
-            | (P::Start | P::Persist, E::Heap { is_certain: true, has_grown: true, .. }) => Response::Refuse,
+            | (P::Start | P::Persist | P::Merge, E::Heap { is_certain: true, has_grown: true, .. }) => Response::Refuse,
             (P::Undo { returns_to_run: true } | P::DeployUndo { returns_to_run: true }, E::Failed { .. })
                 if !self.is_below_failure() =>
             {
@@ -64,7 +68,7 @@ impl Hazard {
             }
             // The increase may be what the value lacked.
             (_, E::Failed { .. }) if self.is_beside_increase => Response::Warn,
-            (P::Start | P::Persist, E::Failed { is_blamed: true, .. }) if is_judged => Response::Refuse,
+            (P::Start | P::Persist | P::Merge, E::Failed { is_blamed: true, .. }) if is_judged => Response::Refuse,
             (P::Start, E::Failed { is_blamed: true, .. }) if !self.is_below_failure() => Response::Refuse,
             (P::Continue | P::Persist, E::RaisedInTemplate { is_since_confirmation: true, .. }) => Response::Stop,
             (P::Continue, E::RaisedOnPods { is_since_confirmation: true, .. }) => Response::LeavePod,

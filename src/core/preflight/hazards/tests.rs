@@ -310,6 +310,10 @@ fn each_hazard_has_one_response_on_each_path(#[case] scene: Scene, #[case] expec
 
     let [hazard] = &found[..] else { panic!("expected one hazard: {found:#?}") };
     assert_eq!(PATHS.map(|path| hazard.response(path)), expected);
+
+    // The gate of a merge finds a hotfix by comparing with git.
+    let of_persist = hazard.response(WritePath::Persist);
+    assert_eq!(hazard.response(WritePath::Merge), if of_persist == Stop { Warn } else { of_persist });
 }
 
 #[rstest]

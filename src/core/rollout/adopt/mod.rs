@@ -17,6 +17,7 @@ mod adoptable;
 pub(crate) mod argo;
 mod canonical;
 pub(crate) mod chart_keys;
+mod direct_deploy;
 pub(crate) mod helm;
 pub(crate) mod options;
 mod ownership;
@@ -24,6 +25,7 @@ mod plan;
 pub(crate) mod preflight;
 mod preparation;
 mod snapshot;
+mod stale;
 mod step;
 pub(crate) mod summary;
 mod task;
@@ -31,16 +33,18 @@ mod values;
 
 pub(crate) use self::adoptable::Adoptable;
 pub(crate) use self::adoptable::Warning;
+pub(crate) use self::direct_deploy::DirectDeploy;
 pub(crate) use self::plan::{AdoptionPlan, never_held, plan_adoption, plan_undo};
 pub(crate) use self::preparation::ControllerRevision;
 pub(crate) use self::preparation::unused_revision;
 pub(crate) use self::snapshot::ReplicaSet;
 pub(crate) use self::snapshot::WorkloadSnapshot;
+pub(crate) use self::stale::StaleTemplate;
 pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
 pub(crate) use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionResponse, AdoptionTask, PolicyAction};
 pub(crate) use self::values::AdoptableValues;
 pub(crate) use canonical::quote_quantities;
-pub(crate) use ownership::disown_strategy;
+pub(crate) use ownership::{disown_strategy, disown_template};
 
 use serde_json::Value;
 

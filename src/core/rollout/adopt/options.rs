@@ -11,12 +11,15 @@ use crate::core::record::journal::{Entry, Record};
 use crate::core::record::startup::{StartupCheck, StartupMode};
 
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct AdoptOptions {
     /// How long another tool may take to apply the manifest; `None` if kapr patches the template itself.
     pub hold_timeout: Option<Duration>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
     pub force: bool,
+    /// The deployed branch already has the values, so a refusal would only cost the pods their hold.
+    pub is_merged: bool,
     /// No name, file or branch has chosen the workload.
     pub is_by_selector: bool,
 }

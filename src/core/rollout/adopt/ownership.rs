@@ -10,14 +10,23 @@ use super::step::{AdoptionWrite, with_resource_version};
 
 /// The patch that ends `manager`'s ownership of the update strategy, if it has any.
 pub(crate) fn disown_strategy(snapshot: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
+    disown(snapshot, manager, "f:updateStrategy")
+}
+
+/// The same for the pod template, after kapr has restored fields such as the image.
+pub(crate) fn disown_template(snapshot: &WorkloadSnapshot, manager: &str) -> Option<AdoptionWrite> {
+    disown(snapshot, manager, "f:template")
+}
+
+fn disown(snapshot: &WorkloadSnapshot, manager: &str, field: &str) -> Option<AdoptionWrite> {
     let entries = snapshot.workload["metadata"]["managedFields"].as_array()?;
     let index = entries.iter().position(|entry| {
         entry["manager"] == manager
             && entry["operation"] == "Update"
-            && entry["fieldsV1"]["f:spec"].get("f:updateStrategy").is_some()
+            && entry["fieldsV1"]["f:spec"].get(field).is_some()
     })?;
     let mut fields = entries[index]["fieldsV1"].as_object()?.clone();
-    fields.get_mut("f:spec")?.as_object_mut()?.remove("f:updateStrategy");
+    fields.get_mut("f:spec")?.as_object_mut()?.remove(field);
     // An empty set would claim `spec` itself.
     fields.retain(|_, owned| !owned.as_object().is_some_and(Map::is_empty));
     let path = format!("/metadata/managedFields/{index}");

@@ -1,18 +1,22 @@
 //! What a deploy applies to a workload that the branch need not change: the merge, which has the deployed branch's commits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::BranchReader;
 use super::file_sets::FileSet;
+use super::releases::DeployedReleases;
 use crate::cli::session::Session;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::rollout::adopt::StaleTemplate;
 use crate::error::CommandResult;
 use crate::repository::committed::{Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
 use crate::repository::images::OtherImage;
+use crate::repository::json;
 use crate::workflows::branch::forecast::{Source, Watched};
 use crate::workflows::live_source::{live_source, with_owners};
 
@@ -23,6 +27,27 @@ pub(crate) struct MergedManifest {
     pub has_live_fields: bool,
     /// The files that its source may read at HEAD.
     pub files: FileSet,
+}
+
+/// What a deploy of HEAD would take back, because the deployed branch has moved on.
+pub(crate) struct TakenBack {
+    /// For a message.
+    pub fields: Vec<String>,
+    pub template: StaleTemplate,
+    pub of_checkout: ContainerResources,
+    pub of_merge: ContainerResources,
+    /// The pod template before the deploy.
+    pub live: Value,
+    /// Such as `origin/main`.
+    pub deployed_branch: String,
+}
+
+/// What a command must name to deploy a workload from HEAD.
+pub(crate) struct DeployInputs {
+    pub files: BTreeSet<String>,
+    pub release: Option<String>,
+    /// That of its release, if it has one.
+    pub namespace: String,
 }
 
 impl BranchReader {
@@ -48,9 +73,17 @@ impl BranchReader {
     }
 
     /// Whether the merge may have something for this listed workload that is not deployed. Reads only its owners.
-    pub(crate) async fn may_await_deploy(&self, workload: &WorkloadRef, object: Value) -> CommandResult<bool> {
+    pub(crate) async fn may_await_deploy(
+        &self,
+        workload: &WorkloadRef,
+        object: Value,
+        releases: &DeployedReleases,
+    ) -> CommandResult<bool> {
         let live = with_owners(&self.session, Some(&self.clone), object).await;
         let Ok(query) = self.query_of(workload, live).await? else { return Ok(true) };
+        if !self.reaches(releases, &query).await? {
+            return Ok(false);
+        }
         let query = self.with_likeliest_source(query).await?;
         match self.render_merge(&query).await? {
             Ok(merged) if merged.is_deployed_to(&query.live.workload) => Ok(false),
@@ -86,18 +119,44 @@ impl BranchReader {
         Ok(merged.and_then(|merged| OtherImage::find(merged.manifest(), &query.live.workload)))
     }
 
-    /// What a deploy of HEAD would take back, because the deployed branch has moved on. Empty if kapr cannot tell.
-    pub(crate) async fn taken_back(&self, workload: &WorkloadRef) -> CommandResult<Vec<String>> {
-        let Ok(query) = self.deploy_query(workload).await? else { return Ok(Vec::new()) };
+    /// `None` if HEAD lacks nothing, or if kapr cannot tell.
+    pub(crate) async fn taken_back(&self, workload: &WorkloadRef) -> CommandResult<Option<TakenBack>> {
+        let Ok(query) = self.deploy_query(workload).await? else { return Ok(None) };
         let Some(deployed) = self.deployed(&query).await?.ok().filter(|deployed| deployed.has_advanced()) else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
 
         // After a conflict, the tip stands in for the merge, and lacks the branch's own changes.
         let older = if deployed.merge.is_some() { &self.head } else { &deployed.base };
-        let older = self.render(older, &query, None).await?.ok();
-        let newer = self.render_merge(&query).await?.ok();
-        Ok(older.zip(newer).map_or_default(|(older, newer)| older.lacks_of(&newer)))
+        let Ok(older) = self.render(older, &query, None).await? else { return Ok(None) };
+        let Ok(newer) = self.render_merge(&query).await? else { return Ok(None) };
+
+        let fields = older.lacks_of(&newer);
+        let [of_checkout, of_merge] = [&older, &newer].map(|one| json::template(one.manifest()).clone());
+        Ok((!fields.is_empty()).then(|| TakenBack {
+            fields,
+            template: StaleTemplate { of_checkout, of_merge },
+            of_checkout: older.values,
+            of_merge: newer.values,
+            live: json::template(&query.live.workload).clone(),
+            deployed_branch: deployed.branch.name(),
+        }))
+    }
+
+    /// `None` if HEAD does not render the workload.
+    pub(crate) async fn deploy_inputs(&self, workload: &WorkloadRef) -> CommandResult<Option<DeployInputs>> {
+        let Ok(query) = self.deploy_query(workload).await? else { return Ok(None) };
+        let Ok(rendition) = self.render(&self.head, &query, None).await? else { return Ok(None) };
+
+        Ok(Some(DeployInputs {
+            files: self.with_commit(&self.head, move |head| head.inputs_of(&rendition)).await?,
+            release: query.live.release_name().map(str::to_owned),
+            namespace: query.live.release_namespace().unwrap_or(&workload.namespace).to_owned(),
+        }))
+    }
+
+    pub(crate) async fn is_undo(&self) -> CommandResult<bool> {
+        Ok(self.default_deployed().await?.is_some_and(|deployed| deployed.is_only_undone()))
     }
 
     async fn deploy_query(&self, workload: &WorkloadRef) -> CommandResult<Result<Arc<SourceQuery>, PlacementError>> {

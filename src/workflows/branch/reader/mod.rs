@@ -18,7 +18,7 @@
 mod cache;
 mod changed_objects;
 mod commits;
-mod deploy;
+pub(crate) mod deploy;
 mod deployed_branches;
 pub(crate) mod file_sets;
 pub(super) mod namesakes;
@@ -27,6 +27,7 @@ pub(super) mod owners;
 mod past;
 mod proposals;
 mod readable;
+pub(super) mod releases;
 pub(crate) mod reverted;
 mod unknown;
 mod values;
@@ -114,6 +115,8 @@ pub(crate) struct BranchSource {
     pub delivery: Delivery,
     /// Set if the source is not known, and an undo changes this candidate.
     pub assumed: Option<Pipeline>,
+    /// Each commit that changes its files is an undo.
+    pub is_undo: bool,
     /// The object at the merge base, and at HEAD. `null` where it is not rendered.
     before: Value,
     pub after: Value,
@@ -287,6 +290,7 @@ impl BranchReader {
         };
         let mut source = self.branch_source(&query, values, deployed, base.as_ref(), head).await?;
         source.files = self.shared(&files);
+        source.is_undo = proposals.only_undo;
         Ok(Reading::Read(source))
     }
 
@@ -338,6 +342,7 @@ impl BranchReader {
                 shared_with,
                 delivery,
                 assumed: query.options.naming.assumed.clone(),
+                is_undo: false,
                 files: files.inputs.clone(),
                 inputs: files.inputs.clone(),
                 rendered_files: files.rendered.clone(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{BranchReader, BranchSource, Reading};
 use crate::core::base::name_list::name_list;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::branch::objection::Objection;
 use crate::core::status::report::RequestsChange;
 use crate::error::CommandResult;
 use crate::repository::committed::SourceQuery;
@@ -18,6 +19,8 @@ pub(crate) struct OtherSource {
     pub source: Box<BranchSource>,
     /// Of the running pods, or of one pod of a Job.
     pub requests: Option<RequestsChange>,
+    /// Set by the gate.
+    pub objection: Option<Objection>,
 }
 
 impl OtherSource {
@@ -35,7 +38,7 @@ impl BranchReader {
         for reference in cron_jobs_in(&self.session, namespace).await {
             if let Reading::Read(source) = Box::pin(self.read(&reference, false)).await? {
                 let requests = Some(pod_requests_change(&source.before, &source.after));
-                sources.push(OtherSource { reference, source, requests });
+                sources.push(OtherSource { reference, source, requests, objection: None });
             }
         }
 
@@ -45,7 +48,7 @@ impl BranchReader {
             let query = SourceQuery { workload: reference.clone(), live, options: self.options.clone() };
             if let Reading::Read(source) = Box::pin(self.read_source(Arc::new(query), false)).await? {
                 let requests = resource.requests_change(&source.before, &source.after);
-                sources.push(OtherSource { reference, source, requests });
+                sources.push(OtherSource { reference, source, requests, objection: None });
             }
         }
         Ok(sources)

@@ -26,16 +26,9 @@ impl Proposals {
         let changed = &deployed.changed & files;
         let commits =
             deployed.log.iter().rev().filter(|commit| changed.is_empty() || !commit.entry.files.is_disjoint(&changed));
-        let reverts = |commit: &BranchCommit| {
-            let has_sentence = commit.entry.message.lines().any(|line| line.trim_start().starts_with(REVERTS));
-            has_sentence && commit.proposals.iter().all(|proposal| proposal.values.is_empty())
-        };
-        let has_revert = commits.clone().any(reverts);
-        let undoes = |commit: &BranchCommit| {
-            let mut lines = commit.entry.message.lines();
-            reverts(commit) || lines.any(|line| UNDO_SENTENCES.iter().any(|sentence| line.starts_with(sentence)))
-        };
-        let only_undo = !changed.is_empty() && commits.clone().next().is_some() && commits.clone().all(undoes);
+        let has_revert = commits.clone().any(BranchCommit::reverts);
+        let only_undo =
+            !changed.is_empty() && commits.clone().next().is_some() && commits.clone().all(BranchCommit::undoes);
         let by_commit = commits.map(|commit| &commit.proposals);
 
         let uid = query.live.workload["metadata"]["uid"].as_str().unwrap_or_default();
@@ -53,5 +46,25 @@ impl Proposals {
         let proposed = self.leading.iter().flat_map(|proposal| proposal.values.settings());
         let kept = proposed.filter(|setting| head.has(setting)).map(|setting| setting.slot).collect::<BTreeSet<_>>();
         first.settings().filter(|setting| kept.contains(&setting.slot)).collect()
+    }
+}
+
+impl BranchCommit {
+    fn reverts(&self) -> bool {
+        let has_sentence = self.entry.message.lines().any(|line| line.trim_start().starts_with(REVERTS));
+        has_sentence && self.proposals.iter().all(|proposal| proposal.values.is_empty())
+    }
+
+    fn undoes(&self) -> bool {
+        let mut lines = self.entry.message.lines();
+        self.reverts() || lines.any(|line| UNDO_SENTENCES.iter().any(|sentence| line.starts_with(sentence)))
+    }
+}
+
+impl Deployed {
+    /// Whether the branch has changes, and each of them is an undo.
+    pub(crate) fn is_only_undone(&self) -> bool {
+        let mut commits = self.log.iter().filter(|commit| !commit.entry.files.is_disjoint(&self.changed)).peekable();
+        commits.peek().is_some() && commits.all(BranchCommit::undoes)
     }
 }

@@ -8,6 +8,7 @@ mod gitops;
 #[cfg(unix)]
 mod hooks;
 mod markers;
+mod merges;
 mod pull_request;
 mod review;
 mod rollback;
