@@ -3,6 +3,8 @@
 
 mod anchor;
 mod append;
+#[cfg(test)]
+mod generated;
 mod own_block;
 
 use std::fmt::Write as _;

@@ -127,6 +127,7 @@ fn a_long_comment_does_not_hide_a_document() {
 #[case::larger_integer("32000000000000000000", serde_json::json!(3.2e19))]
 #[case::negative("-32000000000000000000", serde_json::json!(-3.2e19))]
 #[case::long_hexadecimal("0x1ffffffffffffffff", "0x1ffffffffffffffff".into())]
+#[case::negative_hexadecimal("-0x1_ffff_ffff_ffff_ffff", "-0x1_ffff_ffff_ffff_ffff".into())]
 #[case::commit_like_a_float("12e4567", "12e4567".into())]
 fn a_huge_number_does_not_hide_its_document(#[case] scalar: &str, #[case] value: Json) {
     let text = format!("name: é\nfirst: {scalar}\nothers: [{scalar}, &x {scalar}, *x]\n");

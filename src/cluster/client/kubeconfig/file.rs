@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::cluster::client::error::ConnectError;
-use crate::yaml::with_huge_number_rewritten;
+use crate::yaml::with_huge_numbers_rewritten;
 
 /// What the pipes of this process have delivered, because each can be read only once.
 static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -61,7 +61,7 @@ fn parse<T: DeserializeOwned>(mut bytes: Vec<u8>) -> Result<Vec<Option<T>>, serd
         match documents.next().transpose() {
             Ok(first) => return Ok(std::iter::once(first).chain(documents.map(Result::ok)).collect()),
             Err(error) => {
-                let rewritten = str::from_utf8(&bytes).ok().and_then(|text| with_huge_number_rewritten(text, &error));
+                let rewritten = str::from_utf8(&bytes).ok().and_then(with_huge_numbers_rewritten);
                 bytes = rewritten.ok_or(error)?.into_bytes();
             }
         }
