@@ -109,6 +109,8 @@ struct Overlay<'a> {
     object: &'a Value,
     /// Each name and namespace that the object may have there.
     identities: Vec<(&'a str, Option<&'a str>)>,
+    /// It inflates a chart, itself or in a base.
+    has_charts: bool,
 }
 
 impl<'a> Overlay<'a> {
@@ -135,6 +137,10 @@ impl<'a> Overlay<'a> {
                 layout: scope.subject.catalog.layout_near(file),
                 object,
                 identities,
+                has_charts: inputs
+                    .kustomizations
+                    .iter()
+                    .any(|one| scope.snapshot.masked_text(one).contains("helmCharts")),
             })
         };
         manifests.entries.iter().filter(|entry| is_kustomization(entry)).filter_map(overlay).collect()
@@ -165,7 +171,7 @@ impl<'a> Overlay<'a> {
         documents
     }
 
-    /// The location at `path` in a new patch file with this `skeleton`. `target`: the kind that a JSON patch is for.
+    /// The location at `path` in a new patch file with this `skeleton`. `target`: the kind that it names as its target.
     fn new_patch(
         &self,
         name: &str,
@@ -196,16 +202,20 @@ impl<'a> Overlay<'a> {
         self.identities.iter().filter_map(|(name, _)| self.new_patch(name, None, kind, &[])).collect()
     }
 
-    /// A new strategic merge patch for each identity.
+    /// A new strategic merge patch for each identity. The namespace that Helm gets depends on the owner and on the version
+    /// of kustomize, so a patch of a chart's output finds its object by kind and name.
     fn new_merge_patches(&self, path: &[Segment]) -> Vec<EditLocation> {
         let patch = |&(name, namespace): &(&str, Option<&str>)| {
             let mut skeleton = json!({"apiVersion": self.object["apiVersion"], "kind": self.object["kind"], "metadata": {"name": name}});
             if let Some(namespace) = namespace {
                 skeleton["metadata"]["namespace"] = json!(namespace);
             }
-            self.new_patch(name, Some(&skeleton), None, path)
+            let target = self.object["kind"].as_str().filter(|_| self.has_charts && namespace.is_none());
+            self.new_patch(name, Some(&skeleton), target, path)
         };
-        self.identities.iter().filter_map(patch).collect()
+        let mut identities = self.identities.clone();
+        identities.sort_by_key(|(_, namespace)| self.has_charts && namespace.is_some());
+        identities.iter().filter_map(patch).collect()
     }
 }
 

@@ -114,6 +114,10 @@ fn namespaces(
     file: &String,
     mut others: BTreeSet<&String>,
 ) -> BTreeSet<String> {
+    // The owner writes its namespace into the kustomization at its path.
+    if let Some(of_owner) = manifests.namespace.as_ref().filter(|_| manifests.entries.contains(file)) {
+        return [of_owner.clone()].into();
+    }
     let documents = snapshot.documents(file);
     if let Some(own) = documents.iter().find_map(|document| document["namespace"].as_str()) {
         return [own.to_owned()].into();
@@ -124,7 +128,7 @@ fn namespaces(
     let mut inherited: BTreeSet<_> =
         parents.flat_map(|parent| namespaces(snapshot, manifests, parent, others.clone())).collect();
     if manifests.entries.iter().chain(&manifests.components).any(|entry| entry == file) {
-        inherited.insert(manifests.overlay.get("namespace").and_then(Value::as_str).unwrap_or("default").to_owned());
+        inherited.insert(manifests.namespace.clone().unwrap_or_else(|| "default".to_owned()));
     }
     inherited
 }
@@ -177,6 +181,7 @@ impl Renderer {
 
             let mut resources = fields.get("resources").map_or_default(items).to_vec();
             for (index, entry) in items(&entries).iter().enumerate() {
+                let entry = &respelled(entry);
                 let entry = Entry::deserialize(entry).map_err(|_| refusal(file, unknown_field(entry)))?;
                 let name = format!(".kapr-chart-{index}.yaml");
                 edits.insert(
@@ -255,6 +260,15 @@ impl Renderer {
         }
         Ok(all.iter().map(|object| format!("---\n{object}\n")).collect::<Vec<_>>().concat())
     }
+}
+
+/// kustomize ignores the letter case of a field, and people spell this one in several ways.
+fn respelled(entry: &Value) -> Value {
+    const FIELD: &str = "includeCRDs";
+
+    let name = |name: &String| if name.eq_ignore_ascii_case(FIELD) { FIELD.to_owned() } else { name.clone() };
+    let fields = entry.as_object().into_iter().flatten();
+    Value::Object(fields.map(|(own, value)| (name(own), value.clone())).collect())
 }
 
 fn has_null(values: &Value) -> bool {

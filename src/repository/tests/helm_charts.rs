@@ -75,6 +75,7 @@ fn rendered(tree: &WorkTree) -> Arc<render::Output> {
 #[case::own_namespace(&with_entry("namespace: other"))]
 #[case::namespace_in_a_template(&with_entry("valuesInline: {place: monitoring}"))]
 #[case::definitions(&with_entry("includeCRDs: true"))]
+#[case::definitions_in_another_case(&with_entry("includeCrds: true"))]
 #[case::without_hooks(&with_entry("skipHooks: true"))]
 #[case::without_tests(&with_entry("skipTests: true"))]
 #[case::capabilities(&with_entry("apiVersions: [example.com/v1], kubeVersion: 1.20.0"))]
@@ -89,6 +90,48 @@ fn the_render_equals_that_of_kubectl_1_35(#[case] kustomization: &str) {
     let output = rendered(&tree);
     assert_eq!(output.incomplete_reason, None);
     assert_eq!(output.objects, tree.render(REAL));
+}
+
+/// The chart writes the namespace that Helm gets. `KAPR_TEST_OLD_TOOLS` is a directory with kubectl 1.34 and Helm 3.
+#[rstest]
+#[ignore = "needs kubectl and helm"]
+fn the_edit_builds_before_and_after_kustomize_5_8(
+    #[values(
+        "helmCharts: [{name: app, releaseName: web}]\n",
+        &with_entry("valuesFile: values.yaml"),
+        &with_entry("namespace: shop"),
+        &(with_entry("") + "resources: [plain.yaml]\n"),
+        "resources: [../base]\nnamespace: shop\n"
+    )]
+    kustomization: &str,
+    #[values(false, true)] has_namespace_of_owner: bool,
+) {
+    let mut tree = overlay(kustomization);
+    for home in ["prod/charts/app", "charts/app"] {
+        let web = template(BLOCK).replacen("metadata:\n", "metadata:\n  namespace: {{ .Release.Namespace }}\n", 1);
+        assert!(web.contains(".Release.Namespace"));
+        tree.put(&format!("{home}/templates/web.yaml"), &web);
+    }
+    if has_namespace_of_owner {
+        tree.put("argo/shop.yaml", &application("shop", "{path: prod, kustomize: {namespace: shop}}"));
+    } else if !kustomization.contains("namespace: shop") {
+        tree.put("prod/kustomization.yaml", &format!("namespace: shop\n{kustomization}"));
+    }
+
+    let placement = tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
+    assert_eq!(placement.unverified(), None);
+    let edited = &placement.files["prod/kustomization.yaml"];
+    if !edited.lines().any(|line| line == "namespace: shop") {
+        tree.put("prod/kustomization.yaml", &format!("namespace: shop\n{edited}"));
+    }
+
+    let old = std::env::var("KAPR_TEST_OLD_TOOLS").ok();
+    let old = old.map(|directory| format!("{directory}/{REAL} --helm-command={directory}/helm"));
+    for command in old.as_deref().into_iter().chain([REAL]) {
+        let objects = tree.render(command);
+        let web = objects.iter().find(|object| object["kind"] == "Deployment" && json::name(object) == "web").unwrap();
+        assert_eq!(json::container_resources(web, "app"), Some(tree.request().2["app"]), "{command}");
+    }
 }
 
 #[rstest]
