@@ -40,24 +40,42 @@ pub(crate) fn reads_parameters_from(set: &Value, file: &str) -> bool {
 
 /// The Applications of a set. Those that need cluster labels or a template function are omitted.
 pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
+    applications(files, set).into_iter().filter(is_complete).collect()
+}
+
+/// Whether the set may have an Application that `expand` omits, or one that reads other files.
+pub(crate) fn is_partly_unknown(files: &Files, set: &Value) -> bool {
+    let applications = applications(files, set);
+    let has_known_generators = items(&set["spec"]["generators"]).iter().all(is_known);
+    !has_known_generators || applications.is_empty() || !applications.iter().all(is_complete) || patches_sources(set)
+}
+
+fn is_known(generator: &Value) -> bool {
+    if let Some(children) = ["matrix", "merge"].iter().find_map(|kind| generator[kind]["generators"].as_array()) {
+        return children.iter().all(is_known);
+    }
+    let has_computed_elements = string(&generator["list"]["elementsYaml"]).contains("{{");
+    ["list", "git", "clusters"].iter().any(|kind| generator.get(kind).is_some()) && !has_computed_elements
+}
+
+fn is_complete(application: &Value) -> bool {
+    let spec = &application["spec"];
+    [&application["metadata"], &spec["source"], &spec["sources"], &spec["sourceHydrator"]["drySource"]]
+        .iter()
+        .all(|part| !part.to_string().contains("{{"))
+}
+
+fn applications(files: &Files, set: &Value) -> Vec<Value> {
     let generators = items(&set["spec"]["generators"]).iter();
-    let parameter_sets = generators.flat_map(|generator| {
-        let selected = generate(files, generator).into_iter().filter(|parameters| may_select(generator, parameters));
-        selected.map(move |parameters| (generator, parameters))
-    });
+    let parameter_sets = generators
+        .flat_map(|generator| generate(files, generator).into_iter().map(move |parameters| (generator, parameters)));
     // Owners are identified by name, so make the placeholder cluster's name unique in each parameter set.
     let applications = parameter_sets.enumerate().map(|(index, (generator, mut parameters))| {
         let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
         names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
         substitute(&application_template(set, generator), &parameters)
     });
-    let is_complete = |application: &Value| {
-        let spec = &application["spec"];
-        [&application["metadata"], &spec["source"], &spec["sources"], &spec["sourceHydrator"]["drySource"]]
-            .iter()
-            .all(|part| !part.to_string().contains("{{"))
-    };
-    applications.filter(is_complete).collect()
+    applications.collect()
 }
 
 /// The fields of a generator's own template replace those of the set's, unless they are empty.
@@ -93,16 +111,23 @@ fn may_select(generator: &Value, parameters: &Parameters) -> bool {
 }
 
 /// Whether a set patches the files that its Applications read, with a template that kapr does not run.
-pub(crate) fn patches_sources(set: &Value) -> bool {
+fn patches_sources(set: &Value) -> bool {
     ["valueFiles", "path:"].iter().any(|field| string(&set["spec"]["templatePatch"]).contains(field))
 }
 
 /// The parameter sets of a generator, one for each Application.
 fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
+    let mut all = unselected(files, generator);
+    all.retain(|parameters| may_select(generator, parameters));
+    all
+}
+
+fn unselected(files: &Files, generator: &Value) -> Vec<Parameters> {
     if let [first, second] = items(&generator["matrix"]["generators"]) {
         let combine = |outer: Parameters| {
             let inner = generate(files, &substitute(second, &outer));
-            inner.into_iter().map(move |inner| outer.clone().into_iter().chain(inner).collect())
+            // Of two parameters with one name, that of the first child wins.
+            inner.into_iter().map(move |inner| inner.into_iter().chain(outer.clone()).collect())
         };
         return generate(files, first).into_iter().flat_map(combine).collect();
     }
@@ -122,7 +147,8 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
     let directories = matching_paths(&git["directories"], &directories, Wildcards::StayInDirectory);
     let all_files = files.texts().filter(|_| git["files"].is_array()).map(|(file, _)| file).collect::<Vec<_>>();
     let configs = matching_files(&git["files"], &all_files).into_iter().flat_map(|file| file_parameters(files, file));
-    let elements = items(&generator["list"]["elements"]).iter().map(flatten);
+    let as_text = json_documents(string(&generator["list"]["elementsYaml"]));
+    let elements = [&generator["list"]["elements"]].into_iter().chain(&as_text).flat_map(items).map(flatten);
     elements.chain(directories.into_iter().map(path_parameters)).chain(configs).collect()
 }
 
@@ -156,7 +182,7 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
 fn file_parameters(files: &Files, file: &str) -> Vec<Parameters> {
     let mut of_path = path_parameters(folder(file));
     of_path.insert("path.filename".to_owned(), base_name(file).to_owned());
-    of_path.insert("path.filenameNormalized".to_owned(), base_name(file).replace(['_', ' '], "-"));
+    of_path.insert("path.filenameNormalized".to_owned(), normalized(base_name(file)));
 
     let documents = json_documents(files.text(file).unwrap_or_default());
     let configs = documents.iter().flat_map(|one| if one.is_array() { items(one) } else { std::slice::from_ref(one) });
@@ -184,13 +210,19 @@ fn flatten(element: &Value) -> Parameters {
 
 /// The `path` parameters of a git generator, in both the default and the Go template syntax.
 fn path_parameters(path: &str) -> Parameters {
-    let (base, normalized) = (base_name(path), base_name(path).replace(['_', ' '], "-"));
+    let (base, normalized) = (base_name(path), normalized(base_name(path)));
     let named =
         [("path", path), ("path.path", path), ("path.basename", base), ("path.basenameNormalized", &normalized)];
     let segments = path.split('/').enumerate().flat_map(|(index, segment)| {
         [format!("path[{index}]"), format!("index .path.segments {index}")].map(|name| (name, segment.to_owned()))
     });
     named.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).chain(segments).collect()
+}
+
+/// As a part of an object's name.
+fn normalized(name: &str) -> String {
+    let name = name.to_lowercase().replace(|next: char| !next.is_ascii_alphanumeric() && next != '.', "-");
+    name.trim_matches(['-', '.']).to_owned()
 }
 
 fn substitute(value: &Value, parameters: &Parameters) -> Value {

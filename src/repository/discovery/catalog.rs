@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use super::application_set::{expand, is_application_set, patches_sources};
+use super::application_set::{is_application_set, is_partly_unknown};
 use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
@@ -187,7 +187,7 @@ impl Catalog {
     fn add_unexpanded_sets(&mut self, manifests: &[String]) {
         for file in manifests {
             let mut sets = objects(Snapshot::unedited(&self.files).documents(file));
-            sets.retain(|set| is_application_set(set) && (patches_sources(set) || expand(&self.files, set).is_empty()));
+            sets.retain(|set| is_application_set(set) && is_partly_unknown(&self.files, set));
             self.unexpanded_sets.extend(sets.into_iter().map(|set| (file.clone(), set)));
         }
     }

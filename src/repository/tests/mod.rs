@@ -2,6 +2,7 @@
 //! `cargo test --lib repository:: -- --ignored`.
 
 mod ahead;
+mod application_sets;
 mod asking;
 mod chain;
 mod committed;
