@@ -33,6 +33,17 @@ impl<'a> ValuesReference<'a> {
         self.entry["targetPath"].as_str().filter(|path| !path.is_empty()).map(set_flag::path)
     }
 
+    /// What the text of its key means at the target path. Flux passes it to the parser of `--set`.
+    fn value(&self, text: &str) -> Value {
+        const QUOTES: [char; 2] = ['\'', '"'];
+
+        if self.entry["literal"] == true {
+            return text.into();
+        }
+        let is_quoted = QUOTES.iter().any(|quote| text.starts_with(*quote) && text.ends_with(*quote));
+        set_flag::value(if is_quoted { text.trim_matches(QUOTES) } else { text }, is_quoted)
+    }
+
     /// Flux skips it if its object or key is missing.
     pub(crate) fn is_optional(&self) -> bool {
         self.entry["optional"] == true
@@ -65,7 +76,7 @@ pub(super) fn resolve(helm: &mut HelmBuild, release: &Value, siblings: &[Value])
         let Some(path) = reference.target_path() else { continue };
         match reference.data(siblings) {
             Some(Value::Null) => {}
-            Some(value) => json::set(&mut helm.values, &path, value.clone()),
+            Some(value) => json::set(&mut helm.values, &path, reference.value(string(value))),
             None => {
                 helm.uses_release_values = true;
                 if !reference.is_optional() {
@@ -94,4 +105,32 @@ pub(super) fn with_resolved(object: &Value, config_maps: &[Value]) -> Value {
         }
     }
     resolved
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case("false", false, json!(false))]
+    #[case("2", false, json!(2))]
+    #[case("{a,b}", false, json!(["a", "b"]))]
+    #[case("'false'", false, json!("false"))]
+    #[case("false", true, json!("false"))]
+    fn the_value_of_a_target_path_is_parsed_like_set(
+        #[case] text: &str,
+        #[case] literal: bool,
+        #[case] expected: Value,
+    ) {
+        let entry =
+            json!({"kind": "ConfigMap", "name": "one", "valuesKey": "key", "targetPath": "a", "literal": literal});
+        let config_map = json!({"kind": "ConfigMap", "metadata": {"name": "one"}, "data": {"key": text}});
+        let mut helm = HelmBuild::default();
+
+        resolve(&mut helm, &json!({"spec": {"valuesFrom": [entry]}}), &[config_map]);
+
+        assert_eq!(helm.values["a"], expected);
+    }
 }
