@@ -381,6 +381,31 @@ pub(crate) fn values_variants<'a>(files: &'a Files, chart: &str) -> Vec<&'a str>
 pub(crate) struct Dependency {
     pub name: String,
     pub source: ChartSource,
+    /// One version, or a range.
+    version: String,
+}
+
+impl Dependency {
+    /// For its stub. Helm drops an aliased dependency outside its range.
+    pub(crate) fn lowest_version(&self) -> String {
+        let first =
+            self.version.trim_start_matches(['^', '~', '>', '=', ' ']).split([' ', ',']).next().unwrap_or_default();
+        if first.is_empty() { "0.0.0".to_owned() } else { first.replace(".x", ".0").replace('*', "0") }
+    }
+
+    /// Whether the file is an archive of this local subchart in an older version than the `chart` asks for. `helm dependency
+    /// update` replaces it.
+    pub(crate) fn outdates(&self, chart: &str, file: &str) -> bool {
+        let numbers = |version: &str| {
+            let release = version.trim_start_matches('v').split(['-', '+']).next()?;
+            release.split('.').map(|number| number.parse::<u64>().ok()).collect::<Option<Vec<_>>>()
+        };
+        let packaged = file.strip_prefix(&child(chart, &format!("charts/{}-", self.name)));
+        let packaged = packaged.and_then(|rest| numbers(rest.strip_suffix(".tgz")?));
+
+        let versions = packaged.zip(numbers(&self.lowest_version()));
+        matches!(self.source, ChartSource::Local(_)) && versions.is_some_and(|(packaged, lowest)| packaged < lowest)
+    }
 }
 
 pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
@@ -393,9 +418,10 @@ pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
             None => Some(child(chart, &format!("charts/{name}"))),
         };
         let version = string(&entry["version"]).to_owned();
-        let remote = || ChartSource::Remote { repository: repository.to_owned(), name: name.clone(), version };
+        let remote =
+            || ChartSource::Remote { repository: repository.to_owned(), name: name.clone(), version: version.clone() };
         let source = local.filter(|path| files.is_chart(files.resolve(path))).map_or_else(remote, ChartSource::Local);
-        Dependency { name, source }
+        Dependency { name, source, version }
     };
     documents.iter().flat_map(|document| items(&document["dependencies"])).map(dependency).collect()
 }

@@ -109,18 +109,20 @@ impl Renderer {
         let (files, source) = (snapshot.files, snapshot.files.resolve(source));
         let prefix = child(source, "");
         let build = Build::of_chart(ChartSource::Local(source.to_owned()));
-        for file in &self.inputs(files, &build).files {
+        let dependencies = dependencies(files, source);
+        let is_outdated = |file: &str| dependencies.iter().any(|dependency| dependency.outdates(source, file));
+        for file in self.inputs(files, &build).files.iter().filter(|file| !is_outdated(file)) {
             // Offline, schemas are omitted, because Helm would download their remote references.
             let is_skipped = |file: &&str| self.tools.is_offline && file.ends_with(SCHEMA);
             if let Some(relative) = file.strip_prefix(&prefix).filter(|file| !is_skipped(file)) {
                 copy(snapshot, file, &to.join(relative))?;
             }
         }
-        for dependency in dependencies(files, source) {
+        for dependency in &dependencies {
             let name = &dependency.name;
             let target = to.join("charts").join(name);
             let archive_prefix = format!("{prefix}charts/{name}");
-            let is_vendored = |file: &str| is_name_with_version(file, &archive_prefix);
+            let is_vendored = |file: &str| is_name_with_version(file, &archive_prefix) && !is_outdated(file);
             if depth >= MAX_DEPTH || !is_safe_path(name) || files.under(source).any(is_vendored) {
                 continue;
             }
@@ -132,7 +134,7 @@ impl Renderer {
                 // It stays packed, as after `helm dependency build`, so that the parent's `.helmignore` does not apply.
                 Ok(download) => write(&to.join(format!("charts/{name}.tgz")), &std::fs::read(download.archive)?)?,
                 Err(incomplete_reason) => {
-                    let stub = json!({"apiVersion": "v2", "name": name, "version": lowest_version(&dependency.source)});
+                    let stub = json!({"apiVersion": "v2", "name": name, "version": dependency.lowest_version()});
                     write(&target.join("Chart.yaml"), stub.to_string().as_bytes())?;
                     incomplete_reasons.push(incomplete_reason);
                 }
@@ -140,11 +142,4 @@ impl Renderer {
         }
         Ok(())
     }
-}
-
-/// The lowest version that a dependency allows, for its stub. Helm drops an aliased dependency outside its range.
-fn lowest_version(source: &ChartSource) -> String {
-    let ChartSource::Remote { version, .. } = source else { return "0.0.0".to_owned() };
-    let first = version.trim_start_matches(['^', '~', '>', '=', ' ']).split([' ', ',']).next().unwrap_or_default();
-    if first.is_empty() { "0.0.0".to_owned() } else { first.replace(".x", ".0").replace('*', "0") }
 }

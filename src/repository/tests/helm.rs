@@ -437,3 +437,20 @@ fn a_chart_that_may_have_other_releases_is_reported_as_hard_coding_the_resources
     let refusal = tree.refusal();
     assert!(refusal.contains("the chart hard-codes them"), "{refusal}");
 }
+
+#[rstest]
+#[case::outdated("1.0.0", true)]
+#[case::below_a_range("^1.0", true)]
+#[case::asked_for("0.9.0", false)]
+#[case::within_a_range(">=0.1.0", false)]
+fn an_archive_of_a_local_subchart_counts_only_in_a_wanted_version(#[case] version: &str, #[case] is_outdated: bool) {
+    let umbrella =
+        format!("name: shop\ndependencies: [{{name: web, version: '{version}', repository: 'file://../web'}}]\n");
+    let tree = WorkTree::new(&[("shop/Chart.yaml", &umbrella), ("web/Chart.yaml", "name: web\n")]);
+    let (repository, ..) = tree.request();
+
+    let dependencies = render::build::dependencies(&repository.catalog.files, "shop");
+
+    assert_eq!(dependencies[0].outdates("shop", "shop/charts/web-0.9.0.tgz"), is_outdated);
+    assert!(!dependencies[0].outdates("shop", "shop/charts/web-api-0.1.0.tgz"));
+}
