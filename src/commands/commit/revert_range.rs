@@ -134,12 +134,23 @@ impl RangeChooser<'_> {
     /// Leaves out what updates of the branch have brought from the deployed one.
     async fn without_updates(&self, whole: Side, merges: &[Merge]) -> CommandResult<Side> {
         for merge in merges {
-            if self.work_side(merge, &whole).await? == WorkSide::First {
-                let update = self.side(CommitRange::new(&whole.range.before, &merge.second)).await?;
+            let work = self.work_side(merge, &whole).await?;
+            if work == WorkSide::Second {
+                continue;
+            }
+            let update = self.side(CommitRange::new(&whole.range.before, &merge.second)).await?;
+            let own = self.side(CommitRange::new(&merge.second, &whole.range.after)).await?;
+
+            if work == WorkSide::First {
                 if !update.changes.is_empty() {
                     note(hint!["values that are not from these commits stay; only if you want ", self.offer(&update)]);
                 }
-                return self.side(CommitRange::new(&merge.second, &whole.range.after)).await;
+                return Ok(own);
+            }
+            if !update.changes.is_empty() && !own.changes.is_empty() {
+                let message =
+                    format!("kapr cannot tell whether the merge {:.10} has brought other work; choose one", merge.id);
+                return Err(CommandError::refused(message).hint(self.offer(&own)).hint(self.offer(&whole)));
             }
         }
         Ok(whole)

@@ -3,6 +3,9 @@
 //! Usually it is the second. But `git pull` and a forge's "update branch" merge the deployed branch into the work, and a
 //! push or a fast-forward then makes that commit the tip of the deployed branch.
 
+/// What `git merge origin` merges.
+const DEFAULT_BRANCH: &str = "HEAD";
+
 /// What git or a forge has written about a merge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MergeSubject<'a> {
@@ -45,9 +48,22 @@ pub(crate) enum WorkSide {
 }
 
 impl<'a> MergeSubject<'a> {
+    /// A convention may put a prefix such as `chore: ` before the subject.
     pub(crate) fn parse(subject: &'a str) -> Option<Self> {
         let subject = subject.trim();
-        if ["Merge pull request #", "Merged in ", "Merged PR "].iter().any(|start| subject.starts_with(start)) {
+        // The title of a pull request may say anything.
+        let number = subject.strip_suffix(')').and_then(|rest| rest.rsplit_once(" (#"));
+        if number.is_some_and(|(_, number)| number.parse::<u64>().is_ok()) {
+            return Some(Self::PullRequest);
+        }
+        subject.match_indices(['M', 'P']).find_map(|(start, _)| Self::without_prefix(&subject[start..]))
+    }
+
+    fn without_prefix(subject: &'a str) -> Option<Self> {
+        if ["Merge pull request #", "Pull request #", "Merged in ", "Merged PR "]
+            .iter()
+            .any(|start| subject.starts_with(start))
+        {
             return Some(Self::PullRequest);
         }
 
@@ -56,14 +72,19 @@ impl<'a> MergeSubject<'a> {
             None => (subject, None),
         };
         let (source, origin) = if let Some(rest) = merged.strip_prefix("Merge remote-tracking branch ") {
-            let (remote, source) = branch_name(rest).trim_start_matches("refs/remotes/").split_once('/')?;
+            let name = branch_name(rest).trim_start_matches("refs/remotes/");
+            let (remote, source) = name.split_once('/').unwrap_or((name, DEFAULT_BRANCH));
             (source, Origin::Remote(remote))
         } else if let Some(rest) = merged.strip_prefix("Merge branch ") {
             rest.split_once(" of ").map_or((rest, Origin::SameRepository), |(source, url)| (source, Origin::Url(url)))
         } else if merged.starts_with("Merge pull request '") {
             (merged.rsplit_once(" from ")?.1, Origin::SameRepository)
+        } else if let Some(commit) = merged.strip_prefix("Merge commit ") {
+            (commit, Origin::SameRepository)
         } else {
-            (merged.strip_prefix("Merged ").filter(|_| target.is_some())?, Origin::SameRepository)
+            let source = merged.strip_prefix("Merged ").or_else(|| merged.strip_prefix("Merge "))?;
+            let are_names = !source.contains(' ') && target.is_some_and(|target| !target.contains(' '));
+            (are_names.then_some(source)?, Origin::SameRepository)
         };
         Some(Self::Branches { source: branch_name(source), origin, target })
     }
@@ -86,7 +107,7 @@ impl MergeFacts<'_> {
 
     fn side_in_subject(&self) -> Option<WorkSide> {
         let MergeSubject::Branches { source, target, .. } = self.subject? else { return Some(WorkSide::Second) };
-        let is_from_deployed = self.deployed.contains(&source);
+        let is_from_deployed = self.deployed.contains(&source) || (source == DEFAULT_BRANCH && self.is_own_origin);
 
         match target.filter(|target| *target != source) {
             Some(target) if self.deployed.contains(&target) => Some(WorkSide::Second),
@@ -128,6 +149,19 @@ mod tests {
     #[case("Merge branch 'main' of ../remote into main", First)]
     #[case("Merge remote-tracking branch 'origin/main' into team/resize", First)]
     #[case("Merged main into resize", First)]
+    #[case("Merge main into right-size/shop", First)]
+    #[case("chore(deps): Merge main into right-size/shop", First)]
+    #[case("[PLAT-1]Merge main into right-size/shop", First)]
+    #[case("Merge remote-tracking branch 'origin' into resize", First)]
+    #[case("Merge remote-tracking branch 'origin/HEAD' into resize", First)]
+    #[case("Merge commit '0a1b2c3'", Second)]
+    #[case("Merge commit '0a1b2c3' into resize", Unclear)]
+    #[case("Pull request #7: Merge main into resize", Second)]
+    #[case("Right-size shop (#7)", Second)]
+    #[case("chore: right-size shop (#7)", Second)]
+    #[case("Merge branch 'right-size/shop' into 'main'", Second)]
+    #[case("Merge pull request 'Right-size shop' (#7) from right-size/shop into main", Second)]
+    #[case("Merge the hotfix into resize", Unclear)]
     #[case("Merge branch 'resize'", Second)]
     #[case("Merge branch 'team/main'", Second)]
     #[case("Merge branch 'resize' into 'main'", Second)]

@@ -176,6 +176,24 @@ async fn a_range_of_commits_leaves_out_what_an_update_has_brought() {
     assert_snapshot!(journey.transcript());
 }
 
+#[rstest]
+#[case::subject_of_the_ci_script("-m 'chore: Merge main into resize'", 0)]
+#[case::subject_of_its_own("-m 'Catch up'", 7)]
+#[tokio::test(start_paused = true)]
+async fn a_range_never_takes_back_the_hotfix_of_an_update(#[case] flags: &str, #[case] code: u8) {
+    let mut journey = with_pull_request(Meanwhile::Hotfix).await;
+    let without_pull_request = journey.head();
+    journey.update_branch(flags);
+    journey.merge_branch(Method::FastForward, true);
+    journey.start_undo();
+
+    let ended = journey.kapr("commit --revert HEAD~2^..HEAD --yes", code).await;
+    if code != 0 {
+        journey.kapr(&offered_revert(&ended.screen), 0).await;
+    }
+    assert!(journey.has_files_of(&without_pull_request));
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_update_with_a_subject_of_its_own_is_refused_with_both_ranges() {
     let mut journey = with_pull_request(Meanwhile::Hotfix).await;
