@@ -20,21 +20,21 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
     - uses: Swatinem/rust-cache@v2
     - run: cargo fmt --all --check
     - run: cargo clippy --locked --workspace --all-targets -- -D warnings
     - run: cargo doc --locked --no-deps
       env: {RUSTDOCFLAGS: -D warnings}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
     - run: .ci/scripts
 
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
     - uses: Swatinem/rust-cache@v2
     - run: cargo test --locked
@@ -45,7 +45,7 @@ jobs:
       with: {tool: cargo-nextest}
     - uses: helm/kind-action@v1
       with: {cluster_name: kapr, version: v0.33.0, kubectl_version: v1.37.0}
-    - uses: azure/setup-helm@v4
+    - uses: azure/setup-helm@v5
       with: {version: v4.3.2}
     - name: Test commit, connections and the CI example with kubectl, helm and jq
       run: |
@@ -80,7 +80,7 @@ jobs:
       # Windows does not come with vcruntime140.dll.
       CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     # ring has a little C, which needs musl's headers.
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools

@@ -14,7 +14,7 @@ jobs:
     runs-on: ${{ vars.KAPR_FULL_RUNNER || 'ubuntu-24.04' }}
     timeout-minutes: 150
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     # Pinned, because each release adds pedantic lints.
     - run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup override set 1.100
     - uses: Swatinem/rust-cache@v2
@@ -22,10 +22,10 @@ jobs:
       with: {cache-bin: false}
     - uses: taiki-e/install-action@v2
       with: {tool: "cargo-nextest,cargo-deny"}
-    - uses: mamba-org/setup-micromamba@v2
-    - uses: azure/setup-kubectl@v4
+    - uses: mamba-org/setup-micromamba@v3
+    - uses: azure/setup-kubectl@v5
       with: {version: v1.37.0}
-    - uses: azure/setup-helm@v4
+    - uses: azure/setup-helm@v5
       with: {version: v4.3.2}
     - if: runner.environment == 'github-hosted'
       run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0

@@ -17,7 +17,7 @@ jobs:
     outputs:
       image: ${{ steps.version.outputs.image }}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
     - name: Compare the tag with the crate version
       id: version
@@ -48,7 +48,7 @@ jobs:
       # Windows does not come with vcruntime140.dll.
       CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     # ring has a little C, which needs musl's headers.
     - if: matrix.os == 'linux'
       run: sudo apt-get update -q && sudo apt-get install -y -q musl-tools
@@ -80,8 +80,8 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: {contents: write, packages: write}
     steps:
-    - uses: actions/checkout@v5
-    - uses: actions/download-artifact@v7
+    - uses: actions/checkout@v7
+    - uses: actions/download-artifact@v8
       with: {path: built}
     - name: Package the archives and the image
       run: |
@@ -111,9 +111,9 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: {contents: read}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with: {persist-credentials: false}
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with: {repository: kubernetes-sigs/krew-index, path: krew-index, persist-credentials: false}
     - if: hashFiles('krew-index/plugins/kapr.yaml') == ''
       run: echo "::notice::krew-index does not have kapr yet, so submit plugins/kapr.yaml by hand"

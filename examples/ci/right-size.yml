@@ -5,7 +5,7 @@ name: right-size
 
 on:
   schedule:
-  # Weekly for propose, and daily for verify. Both jobs repeat the second line in their conditions.
+  # Weekly for propose, and daily for verify and undo. The jobs repeat the second line in their conditions.
   - cron: "0 6 * * 1"
   - cron: "0 5 * * *"
   workflow_dispatch:
@@ -14,7 +14,7 @@ on:
         description: To apply, the approved branch, such as right-size/shop. Leave it empty to propose and verify.
   pull_request_review:
     types: [submitted]
-  # This event runs the default branch's copy of this file.
+  # This event runs the default branch's copy of this file. In a public repository, GitHub blocks it by default.
   pull_request_target:
     types: [closed]
 
@@ -82,18 +82,33 @@ jobs:
       name: ${{ steps.group.outputs.name }}
       namespaces: ${{ steps.group.outputs.namespaces }}
       commit: ${{ steps.approval.outputs.commit }}
+      closed: ${{ steps.closed.outputs.groups }}
     steps:
     - id: list
       run: |
         jq -rn '"groups=\([env.NAMESPACES | scan("\\S+") | split("=") | {name: first, namespaces: last}])"' >>"$GITHUB_OUTPUT"
     - id: group
-      if: inputs.branch || github.event_name == 'pull_request_target'
+      if: inputs.branch
       env:
-        BRANCH: ${{ inputs.branch || github.event.pull_request.head.ref }}
+        BRANCH: ${{ inputs.branch }}
         ALL_GROUPS: ${{ steps.list.outputs.groups }}
       run: |
         jq -er 'first(.[] | select("right-size/" + .name == env.BRANCH)) | "name=\(.name)\nnamespaces=\(.namespaces)"' \
           <<<"$ALL_GROUPS" >>"$GITHUB_OUTPUT" || { echo "NAMESPACES lacks this branch" >&2 && exit 1; }
+    # Only these groups get a job for undo. Any other would cancel an apply that waits in the queue of its group.
+    - id: closed
+      if: github.event.schedule == '0 5 * * *' || github.event_name == 'pull_request_target'
+      env:
+        GH_TOKEN: ${{ github.token }}
+        ALL_GROUPS: ${{ steps.list.outputs.groups }}
+      run: |
+        closed='[]'
+        for name in $(jq -r '.[].name' <<<"$ALL_GROUPS"); do
+          state=$(gh pr list --repo "$GITHUB_REPOSITORY" --head "right-size/$name" --state all --json number,state,isCrossRepository \
+            --jq 'map(select(.isCrossRepository | not)) | max_by([.state == "OPEN", .number]) | .state // empty')
+          [ "$state" != CLOSED ] || closed=$(jq -c --arg name "$name" --argjson closed "$closed" '$closed + map(select(.name == $name))' <<<"$ALL_GROUPS")
+        done
+        [ "$closed" = '[]' ] || echo "groups=$closed" >>"$GITHUB_OUTPUT"
     - id: approval
       if: inputs.branch
       env:
@@ -126,7 +141,7 @@ jobs:
     env:
       GROUP_NAME: ${{ matrix.group.name }}
       GROUP_NAMESPACES: ${{ matrix.group.namespaces }}
-      # What GITHUB_TOKEN pushes or merges starts no checks and no deploy by itself. If you need those, set the secret.
+      # With GITHUB_TOKEN, the checks wait for an approval, and a merge starts no deploy. If you need those, set the secret.
       GH_TOKEN: ${{ secrets.RIGHT_SIZE_TOKEN || github.token }}
     runs-on: self-hosted
     environment: propose
@@ -136,7 +151,7 @@ jobs:
     # A concurrency group spans the repository, and a new job cancels the one that waits in it. So each branch has its own.
     concurrency: right-size/${{ matrix.group.name }}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with:
         token: ${{ env.GH_TOKEN }}
         fetch-depth: 0
@@ -167,7 +182,7 @@ jobs:
     permissions:
       contents: read
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
     - name: Install the tools
       run: |
         .github/install-tools.sh "$RUNNER_TEMP/bin" kubectl-kapr
@@ -198,7 +213,7 @@ jobs:
       statuses: read
     concurrency: right-size/${{ needs.select.outputs.name }}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with:
         token: ${{ env.GH_TOKEN }}
         fetch-depth: 0
@@ -223,19 +238,23 @@ jobs:
   # Rolls back the values that have passed, if their pull request is closed instead of merged.
   undo:
     needs: select
-    if: github.event_name == 'pull_request_target'
+    if: needs.select.outputs.closed
+    strategy:
+      fail-fast: false
+      matrix:
+        group: ${{ fromJSON(needs.select.outputs.closed) }}
     env:
-      GROUP_NAME: ${{ needs.select.outputs.name }}
-      GROUP_NAMESPACES: ${{ needs.select.outputs.namespaces }}
+      GROUP_NAME: ${{ matrix.group.name }}
+      GROUP_NAMESPACES: ${{ matrix.group.namespaces }}
       GH_TOKEN: ${{ github.token }}
     runs-on: self-hosted
     environment: production
     permissions:
       contents: read
       pull-requests: read
-    concurrency: right-size/${{ needs.select.outputs.name }}
+    concurrency: right-size/${{ matrix.group.name }}
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with:
         fetch-depth: 0
     - name: Install the tools
