@@ -57,7 +57,12 @@ impl Resolved {
             };
             let (start, range) = self.literals.iter().find(contains)?;
             let at = range.start + edit.bytes.start - start;
-            Some(Edit { bytes: at..at + edit.bytes.len(), text: edit.text })
+            let end = at + edit.bytes.len();
+
+            // New lines must not land inside the one-line conditional of another key.
+            let has_later_action = source[end..].lines().next().is_some_and(|rest| rest.contains("{{"));
+            let splits_line = has_later_action && edit.text.starts_with(['\r', '\n']);
+            (!splits_line).then_some(Edit { bytes: at..end, text: edit.text })
         };
         // The position of an error is that in the resolved text, so it is dropped.
         let edits = path::edits(&self.text, path, content).map_err(|error| InputError { span: None, ..error })?;
@@ -360,6 +365,9 @@ mod tests {
         assert_eq!(set(source).unwrap(), source.replace("9m", "250m"));
         let error = set("resources:\n  requests:\n    cpu: {{ .Values.web.cpu }}\n").unwrap_err();
         assert_eq!(error.text, "resources is set by a template action");
+
+        let last_line = "replicas: {{ if eq .Environment.Name \"prod\" }} 3 {{ else }} 1 {{ end }}\n";
+        assert!(!set(last_line).is_ok_and(|edited| !edited.contains(last_line)));
     }
 
     proptest! {
