@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::config::{CONFIG_FILE, HelmfileEntry, OverlayEntry, ReleaseEntry, RepositoryConfig, error_at};
-use super::discovery::declaration::{declared_build, is_rendered_by};
+use super::discovery::declaration::{declared_build, is_rendered_by, may_name};
 use super::discovery::pipeline::Pipeline;
 use super::discovery::subject::Subject;
 use super::error::PlacementError;
 use super::files::{Files, Snapshot};
 use super::identify::answer::{NAME, name_in, names};
+use super::render::build::HelmBuild;
 use super::render::build::{Build, ChartSource};
 use super::site::{Site, Sited};
 use super::{Declaration, DeclaredRelease, NamedBy, Naming};
@@ -199,7 +200,14 @@ pub(crate) fn is_release(subject: Subject<'_>, entry: &ReleaseEntry) -> bool {
         Some(_) => {
             has_namespace && !subject.live.is_installed_by_helm() && subject.live.release_label() == Some(&entry.name)
         }
-        None => has_namespace && is_rendered_by(subject, &declared_build(subject, &entry.declared())),
+        None if !has_namespace => false,
+        None => {
+            let files = entry.values_files.clone();
+            let local =
+                HelmBuild { chart: entry.declared().chart_source().unwrap_or_default(), files, ..HelmBuild::default() };
+            may_name(subject, &entry.name, &local)
+                && is_rendered_by(subject, &declared_build(subject, &entry.declared()))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use super::owner::application_sources;
 use super::subject::Subject;
 use crate::repository::Naming;
 use crate::repository::files::{Snapshot, base_name, join};
-use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, dependencies};
 use crate::repository::stages::stages;
 
 /// The words in a path that mark a layer of values as meant for several environments.
@@ -92,6 +92,23 @@ fn possible_release_names(subject: Subject<'_>, declared: &DeclaredRelease) -> V
 pub(crate) fn looks_shared(file: &str) -> bool {
     let is_common = base_name(file) == "values.yaml" || SHARED_WORDS.iter().any(|word| file.contains(word));
     is_common && stages(file).next().is_none()
+}
+
+/// Saves the render of a release whose name, local chart and values all lack the first word of the workload's name.
+pub(crate) fn may_name(subject: Subject<'_>, release: &str, helm: &HelmBuild) -> bool {
+    let Subject { catalog, workload, .. } = subject;
+    let ChartSource::Local(chart) = &helm.chart else { return true };
+    if !dependencies(&catalog.files, chart).is_empty() {
+        return true;
+    }
+
+    let first = workload.name.split(['-', '.']).next().unwrap_or_default();
+    let has_word = |text: &str| {
+        text.split(|next: char| !next.is_ascii_alphanumeric()).any(|word| word.eq_ignore_ascii_case(first))
+    };
+    let inputs = catalog.inputs(&Build::Helm(helm.clone()));
+    let mut texts = inputs.files.iter().map(|file| catalog.files.text(file));
+    [release, &workload.namespace].into_iter().any(has_word) || texts.any(|text| text.is_none_or(has_word))
 }
 
 pub(crate) fn is_rendered_by(subject: Subject<'_>, helm: &HelmBuild) -> bool {
