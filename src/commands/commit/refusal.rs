@@ -83,8 +83,9 @@ fn with_hints(chooser: &Chooser<'_>, Refusal { error, advice }: Refusal, item: &
             .map(|hint| hint![hint.clone(), format!(", or pass --allow-shared {effect}")])
             .collect();
     }
-    if is_observed {
-        error = error.hint(OBSERVED_HINT);
+    // A skipped workload shows only its first hint.
+    if let Some(first) = error.hints.first_mut().filter(|_| is_observed) {
+        *first = hint![first.clone(), "; ", OBSERVED_HINT];
     }
     if !advice.release_files.is_empty() {
         error = error.hint(format!("the release has its values from {}", advice.release_files.join(", ")));

@@ -70,7 +70,8 @@ pub(super) fn unexpanded<'a>(
         let directory = source["path"].as_str();
         let layers = json::items(&source["helm"]["valueFiles"]).iter().map(json::string).filter_map(|layer| {
             let of_other_source = layer.strip_prefix('$').and_then(|rest| rest.split_once('/'));
-            of_other_source.map_or_else(|| join(directory?, layer), |(_, path)| join("", path))
+            let from_root = of_other_source.map(|(_, path)| path).or_else(|| layer.strip_prefix('/'));
+            from_root.map_or_else(|| join(directory?, layer), |path| join("", path))
         });
         directory.and_then(|path| join("", path)).into_iter().chain(layers).any(|path| leads_to_file(&path))
     };

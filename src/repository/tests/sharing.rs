@@ -144,11 +144,17 @@ fn other_variables_need_no_answer(#[case] files: &[(&str, &str)]) {
 #[case::its_directory("k8s", true)]
 #[case::another_directory("other", false)]
 #[case::a_parameter("'{{path}}'", false)]
+#[case::a_file_from_the_root("other\n        helm: {valueFiles: [/k8s/web.yaml]}", true)]
+#[case::a_file_beside_the_chart("other\n        helm: {valueFiles: [k8s/web.yaml]}", false)]
 fn an_application_set_that_cannot_be_expanded_is_a_possible_reader(#[case] path: &str, #[case] is_reader: bool) {
     let set = format!(
         "apiVersion: argoproj.io/v1alpha1\nkind: ApplicationSet\nmetadata: {{name: web}}\nspec:\n  \
          generators: [{{pullRequest: {{}}}}]\n  template:\n    spec:\n      source:\n        path: {path}\n"
     );
-    let reason = tree(&[("set.yaml", &set)]).place().unwrap().unverified();
+    let mut tree = tree(&[("set.yaml", &set)]);
+    assert_eq!(tree.place().is_err(), is_reader);
+
+    tree.options.allow_shared = true;
+    let reason = tree.place().unwrap().unverified();
     assert_eq!(reason.is_some_and(|reason| reason.contains("ApplicationSet web (set.yaml)")), is_reader);
 }
