@@ -184,6 +184,19 @@ pub(crate) async fn list(
     .await
 }
 
+/// Those of all namespaces. None for a user who is confined to some, to whom a proxy may also answer with 404.
+pub(crate) async fn list_visible(client: &Client, kind: WorkloadKind) -> Result<Vec<WorkloadRef>, ClusterError> {
+    let reference = |meta: ObjectMeta| Some(WorkloadRef { kind, namespace: meta.namespace?, name: meta.name? });
+    match list_pages(client, kind, None, "", reference).await {
+        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => Ok(Vec::new()),
+        listed => listed.map_err(|error| list_error(kind, &error)),
+    }
+}
+
+fn list_error(kind: WorkloadKind, error: &kube::Error) -> ClusterError {
+    ClusterError::of(format!("cannot list {}", kind.plural()), error)
+}
+
 pub(crate) async fn list_metadata<V>(
     client: &Client,
     kind: WorkloadKind,
@@ -191,15 +204,24 @@ pub(crate) async fn list_metadata<V>(
     selector: &str,
     view: impl Fn(ObjectMeta) -> Option<V>,
 ) -> Result<Vec<V>, ClusterError> {
+    match list_pages(client, kind, namespace, selector, view).await {
+        Err(kube::Error::Api(status)) if status.code == 404 && !kind.is_built_in() => Ok(Vec::new()),
+        listed => listed.map_err(|error| list_error(kind, &error)),
+    }
+}
+
+async fn list_pages<V>(
+    client: &Client,
+    kind: WorkloadKind,
+    namespace: Option<&str>,
+    selector: &str,
+    view: impl Fn(ObjectMeta) -> Option<V>,
+) -> kube::Result<Vec<V>> {
     let api = scoped_api::<PartialWorkload>(client, kind, namespace);
     let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
     let mut workloads = Vec::new();
     loop {
-        let page = api.list_metadata(&params).await;
-        if !kind.is_built_in() && matches!(&page, Err(kube::Error::Api(status)) if status.code == 404) {
-            return Ok(Vec::new());
-        }
-        let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
+        let page = api.list_metadata(&params).await?;
         workloads.extend(page.items.into_iter().filter_map(|item| view(item.metadata)));
         params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
         if params.continue_token.is_none() {

@@ -9,7 +9,7 @@ use crate::cli::session::Session;
 use crate::cluster::gitops;
 use crate::cluster::resources::{namespaces, workloads};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::repository::Placement;
 use crate::repository::live::{LiveSource, OtherRelease};
 use crate::workflows::live_source::add_amounts_of_runs;
@@ -108,11 +108,7 @@ impl Planner {
     async fn namesakes(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<Vec<WorkloadRef>> {
         let by_kind = &mut self.listed.lock().await.workloads;
         if !by_kind.contains_key(&workload.kind) {
-            let listed = workloads::list(&session.connection.read, workload.kind, None, "").await;
-            let all = match listed.map_err(CommandError::from) {
-                Err(error) if error.is_forbidden() => Vec::new(),
-                listed => listed?,
-            };
+            let all = workloads::list_visible(&session.connection.read, workload.kind).await?;
 
             let by_name = by_kind.entry(workload.kind).or_default();
             for one in all {
