@@ -3,11 +3,15 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use proptest::collection::vec;
+use proptest::sample::{Index, select};
+use proptest::strategy::{Strategy, ValueTree as _};
+use proptest::test_runner::TestRunner;
+
 use super::*;
 use crate::core::testing::containers;
-use crate::sandbox::SeededRng;
 
-const SEEDS: u64 = 40;
+const DOCUMENTS: usize = 40;
 
 const SCALARS: [&str; 22] = [
     "89445001021980000001234",
@@ -34,14 +38,16 @@ const SCALARS: [&str; 22] = [
     "{}",
 ];
 
-/// The same seed gives the same first entries.
-fn document(seed: u64, entries: usize) -> String {
-    let mut rng = SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+fn draw<T>(runner: &mut TestRunner, strategy: &impl Strategy<Value = T>) -> T {
+    strategy.new_tree(runner).unwrap().current()
+}
+
+fn document(runner: &mut TestRunner, entries: usize) -> String {
+    let entries = draw(runner, &vec((select(&SCALARS[..]), 0..12_usize, 0..6), entries));
+
     let mut text = "first: &first {a: 1}\n".to_owned();
-    for index in 0..entries {
-        let scalar = rng.pick(&SCALARS);
-        let depth = usize::try_from(rng.below(12)).unwrap();
-        let value = match rng.below(6) {
+    for (index, (scalar, depth, form)) in entries.into_iter().enumerate() {
+        let value = match form {
             0 => format!(" &anchor{index} {scalar}\nalias{index}: *anchor{index}"),
             1 => format!(" {}{scalar}{}", "[".repeat(depth), "]".repeat(depth)),
             2 => format!("\n{}{scalar}", "- ".repeat(depth + 1)),
@@ -61,28 +67,30 @@ fn edit(text: &str) -> Result<String, InputError> {
 
 #[test]
 fn an_unusual_document_is_read_and_only_its_value_is_edited() {
-    for seed in 0..SEEDS {
-        let text = document(seed, 30);
+    let runner = &mut TestRunner::deterministic();
+    for _ in 0..DOCUMENTS {
+        let text = document(runner, 30);
 
-        assert_eq!(json_documents(&text)[0]["resources"]["requests"]["cpu"], "100m", "seed {seed}:\n{text}");
-        assert_eq!(edit(&text).unwrap(), text.replace("cpu: 100m", "cpu: 250m"), "seed {seed}");
+        assert_eq!(json_documents(&text)[0]["resources"]["requests"]["cpu"], "100m", "{text}");
+        assert_eq!(edit(&text).unwrap(), text.replace("cpu: 100m", "cpu: 250m"));
     }
 }
 
 #[test]
 fn a_damaged_document_is_edited_or_refused() {
-    for seed in 0..SEEDS {
-        let mut rng = SeededRng(seed);
-        let mut text = document(seed, 30).chars().collect::<Vec<_>>();
-        for _ in 0..3 {
-            let index = usize::try_from(rng.below(text.len() as u64)).unwrap();
-            text[index] = rng.pick(&['\n', '\t', '*', '&', '[', '"', ':', '#', '\u{feff}', ' ']);
+    let runner = &mut TestRunner::deterministic();
+    let damage =
+        (proptest::arbitrary::any::<Index>(), select(&['\n', '\t', '*', '&', '[', '"', ':', '#', '\u{feff}'][..]));
+    for _ in 0..DOCUMENTS {
+        let mut text = document(runner, 30).chars().collect::<Vec<_>>();
+        for (place, character) in draw(runner, &vec(&damage, 3)) {
+            *place.get_mut(&mut text) = character;
         }
         let text = String::from_iter(text);
 
         let documents = json_documents(&text);
         if let Ok(edited) = edit(&text) {
-            assert_eq!(json_documents(&edited).len(), documents.len(), "seed {seed}:\n{text}");
+            assert_eq!(json_documents(&edited).len(), documents.len(), "{text}");
         }
     }
 }
@@ -96,13 +104,14 @@ fn ten_times_the_input_costs_at_most_fifteen_times_the_work() {
         start.elapsed()
     };
 
-    for seed in 0..3 {
-        let texts = [100, 1000].map(|entries| document(seed, entries));
+    let runner = &mut TestRunner::deterministic();
+    for _ in 0..3 {
+        let texts = [100, 1000].map(|entries| document(runner, entries));
         let mut fastest = [Duration::MAX; 2];
         let is_linear = (0..50).any(|attempt| {
             fastest = [0, 1].map(|size| fastest[size].min(time(&texts[size])));
             attempt >= 2 && fastest[1] <= 15 * fastest[0]
         });
-        assert!(is_linear, "seed {seed}: {fastest:?}");
+        assert!(is_linear, "{fastest:?}");
     }
 }

@@ -9,6 +9,9 @@ use crate::repository::error::Absence;
 
 const REAL: &str = "kubectl kustomize --enable-helm --load-restrictor=LoadRestrictionsNone prod";
 
+/// kubectl 1.34 and Helm 3, which `.ci/run` installs.
+const OLD_TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/packages/old-tools/bin");
+
 const SETTINGS: &str = "apiVersion: v1
 kind: ConfigMap
 metadata: {name: '{{ .Release.Name }}', namespace: '{{ .Values.place | default .Release.Namespace }}'}
@@ -92,7 +95,7 @@ fn the_render_equals_that_of_kubectl_1_35(#[case] kustomization: &str) {
     assert_eq!(output.objects, tree.render(REAL));
 }
 
-/// The chart writes the namespace that Helm gets. `KAPR_TEST_OLD_TOOLS` is a directory with kubectl 1.34 and Helm 3.
+/// The chart writes the namespace that Helm gets.
 #[rstest]
 #[ignore = "needs kubectl and helm"]
 fn the_edit_builds_before_and_after_kustomize_5_8(
@@ -125,8 +128,8 @@ fn the_edit_builds_before_and_after_kustomize_5_8(
         tree.put("prod/kustomization.yaml", &format!("namespace: shop\n{edited}"));
     }
 
-    let old = std::env::var("KAPR_TEST_OLD_TOOLS").ok();
-    let old = old.map(|directory| format!("{directory}/{REAL} --helm-command={directory}/helm"));
+    let old =
+        std::path::Path::new(OLD_TOOLS).exists().then(|| format!("{OLD_TOOLS}/{REAL} --helm-command={OLD_TOOLS}/helm"));
     for command in old.as_deref().into_iter().chain([REAL]) {
         let objects = tree.render(command);
         let web = objects.iter().find(|object| object["kind"] == "Deployment" && json::name(object) == "web").unwrap();
