@@ -6,7 +6,6 @@ use tokio::process::Command;
 
 use super::git::{Git, git_in};
 use super::git_commits::RemoteBranch;
-use crate::cli::environment::{self, Stream};
 use crate::program;
 
 /// With these, a fetch only adds objects. Moving the remote-tracking branch would defeat `git push --force-with-lease`.
@@ -51,7 +50,7 @@ impl Git {
     async fn ask_remote(&self, subcommand: &str, options: &[&str], remote: &str, name: &str) -> Option<String> {
         let mut command = Command::from(git_in(&self.root));
         // In CI, that program has the login. At a terminal, it may be an editor's, which opens a dialog.
-        if environment::is_terminal(Stream::Stdin) {
+        if program::has_terminal() {
             command.env("GIT_ASKPASS", "").args(["-c", "credential.interactive=false"]);
         }
         command.arg(subcommand).args(options).args(["--", remote, name]);

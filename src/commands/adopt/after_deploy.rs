@@ -254,7 +254,14 @@ impl Subject<'_> {
 
     /// Without a hold, nothing could restore what a stale checkout has taken back.
     async fn has_gone_back(&self, snapshot: &Session) -> CommandResult<bool> {
-        let Some(stale) = self.outlook.stale.get(&self.label) else { return Ok(false) };
+        // Another release is rendered only now that the deploy has changed it.
+        let is_unread = !self.before.is_in_reach && !self.before.is_synced() && !self.args.force.force;
+        let unread = match self.outlook.checkout.filter(|_| is_unread) {
+            Some(checkout) => Box::pin(checkout.reader.taken_back(&self.before.live.reference)).await?,
+            None => None,
+        };
+        let Some(stale) = self.outlook.stale.get(&self.label).or(unread.as_ref()) else { return Ok(false) };
+
         let arrived = snapshot.cluster.template_manifest(&self.before.live.reference).await?;
         let fields = stale.template.taken_back(&stale.live, &arrived);
         if fields.is_empty() {

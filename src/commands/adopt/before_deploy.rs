@@ -12,13 +12,13 @@ use crate::cli::ui::streams::{inform, note};
 use crate::core::model::resources::new_pods::NewPods;
 use crate::core::model::resources::{ContainerResources, Setting, format_values, restrict_to_keys};
 use crate::core::model::suggestion::{Suggestion, from_git, hint, shell};
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
-use crate::core::preflight::branch::objection::Objection;
 use crate::core::record::journal::Run;
-use crate::core::record::standing::raised;
+use crate::core::record::standing::lowered;
 use crate::core::review::proposal::{Proposal, merges_without_push, unproven_proposal};
 use crate::core::review::untestable_cuts;
+use crate::core::rollout::adopt::DirectDeploy;
 use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
 use crate::render::preflight::branch::other_kind_hints;
@@ -43,12 +43,13 @@ pub(super) struct Outlook<'a> {
     pub session: &'a Session,
     pub checkout: Option<&'a WorkTree>,
     pub workloads: Vec<Watched>,
+    pub cron_jobs: Vec<Watched>,
     pub selected: &'a BTreeSet<WorkloadRef>,
     /// Git has another image than the template of a selected workload that no owner syncs.
     pub has_other_image: bool,
     /// By label, what the hold restores if the command deploys the checkout without a merge.
     pub stale: BTreeMap<String, TakenBack>,
-    /// The command only takes values back, so no stale checkout and no hazard stops it.
+    /// The command only takes values back, so neither a stale checkout nor a manifest that it leaves alone stops it.
     pub is_undo: bool,
     /// `--hold` goes on despite harm that the deployed branch already has.
     pub has_merged_harm: bool,
@@ -78,13 +79,13 @@ impl<'a> Outlook<'a> {
         let proposed = proposals.iter().map(|proposal| proposal.workload.clone()).collect::<BTreeSet<_>>();
         let wanted = &reach.selected | &proposed;
         let reader = checkout.map(|checkout| &checkout.reader);
-        let workloads =
-            Box::pin(DeployReach { proposed, precedes_deploy: true, ..reach.clone() }.forecast(session, reader))
-                .await?;
+        let deploy = DeployReach { proposed, precedes_deploy: true, ..reach.clone() };
+        let workloads = Box::pin(deploy.forecast(session, reader)).await?;
         let mut outlook = Self {
             session,
             checkout,
             workloads,
+            cron_jobs: Vec::new(),
             selected: &reach.selected,
             has_other_image: false,
             stale: BTreeMap::new(),
@@ -93,6 +94,7 @@ impl<'a> Outlook<'a> {
         };
         let Some(checkout) = checkout else { return Ok(outlook) };
 
+        outlook.cron_jobs = Box::pin(deploy.forecast_cron_jobs(session, &checkout.reader)).await?;
         let dirty = checkout.git.dirty().await.unwrap_or_default();
         outlook.doubt_uncommitted(&dirty);
         outlook.is_undo = outlook.has_only_undos(reach) || Box::pin(checkout.reader.is_undo()).await?;
@@ -101,7 +103,6 @@ impl<'a> Outlook<'a> {
         refusals.extend(Box::pin(outlook.check_exposed(args, checkout)).await?);
         refusals.extend(Box::pin(outlook.check_other_images(args, checkout)).await?);
         refusals.extend(Box::pin(outlook.check_values(args, reach, &proposals)).await?);
-        refusals.extend(Box::pin(outlook.check_cron_jobs(args, checkout, reach)).await?);
         refusals.extend(Box::pin(outlook.check_upstream(args, checkout, &wanted)).await?);
         combined(if args.hold { HOLD_REFUSAL } else { REFUSAL }, refusals).map_or(Ok(outlook), Err)
     }
@@ -119,18 +120,30 @@ impl<'a> Outlook<'a> {
         proposals: &[Proposal],
     ) -> CommandResult<Vec<CommandError>> {
         let session = self.session;
-        let checks = self.workloads.iter().map(async |watched| {
-            let is_open = !self.is_undo && !reach.judged.contains(&watched.live.reference);
-            Ok(match refusal(args, session, watched, proposals) {
-                None if is_open => Box::pin(unjudged_decrease(args, session, watched)).await,
-                refusal => refusal,
-            })
+        let all = self.workloads.iter().chain(&self.cron_jobs);
+        let checks = all.clone().map(async |watched| {
+            let changed = watched.forecast.as_ref().filter(|forecast| forecast.changes_template);
+            let is_undo = changed.map_or(self.is_undo, |forecast| forecast.is_undo);
+            let has_pods = watched.live.reference.kind != WorkloadKind::CronJob;
+
+            let refusal = has_pods.then(|| refusal(args, session, watched, proposals)).flatten();
+            let namespace = &watched.live.reference.namespace;
+            let is_out_of_reach = !reach.namespaces.contains(namespace)
+                && DirectDeploy::of(&args.command).is_some_and(|deploy| !deploy.may_reach_namespace(namespace));
+            if refusal.is_some() || is_undo || is_out_of_reach || reach.has_judged(watched) {
+                return Ok(refusal);
+            }
+            match untested_decrease(args, session, watched) {
+                None => Box::pin(harmful_values(args, session, watched)).await,
+                refusal => Ok(refusal),
+            }
         });
         let checked = read_concurrently(checks).await?;
 
         let mut refusals = Vec::new();
-        for (watched, refusal) in self.workloads.iter().zip(checked) {
-            let is_merged = watched.forecast.as_ref().is_some_and(|forecast| !forecast.is_on_branch);
+        for (watched, refusal) in all.zip(checked) {
+            let is_rendered = watched.forecast.is_some() || watched.arrival.is_some();
+            let is_merged = is_rendered && !watched.forecast.as_ref().is_some_and(|forecast| forecast.is_on_branch);
             let Some(refusal) = refusal else { continue };
             if !args.hold || !is_merged {
                 refusals.push(refusal);
@@ -142,26 +155,6 @@ impl<'a> Outlook<'a> {
             refusal.hints.into_iter().for_each(|hint| session.suggest(hint));
         }
         Ok(refusals)
-    }
-
-    async fn check_cron_jobs(
-        &self,
-        args: &AdoptArgs,
-        checkout: &WorkTree,
-        reach: &DeployReach,
-    ) -> CommandResult<Vec<CommandError>> {
-        if self.is_undo {
-            return Ok(Vec::new());
-        }
-        let objections = Box::pin(checkout.reader.cron_job_objections(
-            &reach.namespaces,
-            &reach.judged_namespaces,
-            args.force.force,
-        ));
-        let objections = unless_stopped(self.session, "CronJobs", objections.await)?.unwrap_or_default();
-
-        let refusal = |(cron_job, objection)| refused(&label(args, self.session, &cron_job), &objection);
-        Ok(objections.into_iter().map(refusal).collect())
     }
 
     /// The values of the deployed branch, by label.
@@ -336,39 +329,44 @@ fn refusal(args: &AdoptArgs, session: &Session, watched: &Watched, proposals: &[
     })
 }
 
-/// For the decreases that the gate has not seen.
-async fn unjudged_decrease(args: &AdoptArgs, session: &Session, watched: &Watched) -> Option<CommandError> {
+/// With `--from git`, for a workload that the gate has not seen.
+fn untested_decrease(args: &AdoptArgs, session: &Session, watched: &Watched) -> Option<CommandError> {
     let Watched { state, live, .. } = watched;
-    let forecast =
-        watched.forecast.as_ref().filter(|forecast| watched.source == Source::Concerned && !forecast.is_undo)?;
+    let is_gated = args.selection.is_git() && !args.force.force && watched.source == Source::Concerned;
+    let forecast = watched.forecast.as_ref().filter(|forecast| is_gated && forecast.is_on_branch)?;
+
     let cuts = Lowering::new_values(&forecast.findings.decreases);
-    if cuts.is_empty() {
+    let untestable = untestable_cuts(&cuts, live, &state.pods, &state.record);
+    let needs_canary = |cut: &Setting| !untestable.has(cut) && !forecast.deployed.gives(cut);
+    let open: ContainerResources = cuts.settings().filter(needs_canary).collect();
+    if open.is_empty() {
         return None;
     }
+
     let label = label(args, session, &live.reference);
-
-    if args.selection.is_git() && forecast.is_on_branch && !args.force.force {
-        let untestable = untestable_cuts(&cuts, live, &state.pods, &state.record);
-        let needs_canary = |cut: &Setting| !untestable.has(cut) && !forecast.deployed.gives(cut);
-        let open: ContainerResources = cuts.settings().filter(needs_canary).collect();
-        if !open.is_empty() {
-            let message =
-                format!("{label} is outside the selection, and no run has validated {}", format_values(&open));
-            let rollout = from_git("rollout", &live.reference.namespace);
-            let error = CommandError::refused(message).hint(hint!["to validate them: ", rollout]);
-            return Some(error.hint("then add -A to hold every workload, or add --force to merge without that canary"));
-        }
-    }
-
-    // An increase beside them may be what a failed value has lacked.
-    let increases = raised(&forecast.template, [&live.template]);
-    let values = cuts.settings().chain(increases.settings()).collect();
-    let objection = unjudged_objection(session, state, &values, args.force.force).await;
-    let objection = unless_stopped(session, &label, objection).ok().flatten()?;
-    objection.map(|objection| refused(&label, &objection))
+    let message = format!("{label} is outside the selection, and no run has validated {}", format_values(&open));
+    let rollout = from_git("rollout", &live.reference.namespace);
+    let error = CommandError::refused(message).hint(hint!["to validate them: ", rollout]);
+    Some(error.hint("then add -A to hold every workload, or add --force to merge without that canary"))
 }
 
-fn refused(label: &str, objection: &Objection) -> CommandError {
-    let error = CommandError::refused(hint![format!("{label}: "), objection.message()]);
-    CommandError { hints: other_kind_hints(objection), ..error }
+/// For the values that arrive without a canary, also from a commit that is merged and not deployed yet.
+async fn harmful_values(args: &AdoptArgs, session: &Session, watched: &Watched) -> CommandResult<Option<CommandError>> {
+    let Watched { state, live, arrival: Some(arrival), .. } = watched else { return Ok(None) };
+    let validated = state.standing.values();
+    let is_new = |value: &Setting| !live.template.gives(value) && !validated.has(value);
+    let values: ContainerResources = arrival.values.settings().filter(is_new).collect();
+
+    // A rolling update stops at a pod that admission rejects, but the Jobs of a CronJob would not start.
+    let has_decrease = !lowered(&values, [&state.current_values()]).is_empty();
+    if !has_decrease && live.reference.kind != WorkloadKind::CronJob {
+        return Ok(None);
+    }
+
+    let label = label(args, session, &live.reference);
+    let objection = unjudged_objection(session, state, &values, &arrival.object, args.force.force).await;
+    Ok(unless_stopped(session, &label, objection)?.flatten().map(|objection| {
+        let error = CommandError::refused(hint![format!("{label}: "), objection.message()]);
+        CommandError { hints: other_kind_hints(&objection), ..error }
+    }))
 }

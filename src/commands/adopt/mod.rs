@@ -411,7 +411,7 @@ async fn adopt(
         let fields = name_list(restored, MAX_FIELDS);
         session
             .warn(&[format!("{label}: the deploy has taken back {fields}, which kapr has restored during the hold")]);
-        session.suggest("merge the deployed branch into this checkout before you deploy it again".into());
+        session.suggest("merge the deployed branch into this checkout, and deploy it now: kapr has restored nothing but this template".into());
         return if is_done { Ok(Outcome::Partial(Goal::Persisted)) } else { outcome };
     }
     if is_done && keeps_values { Ok(Outcome::RollbackIncomplete) } else { outcome }

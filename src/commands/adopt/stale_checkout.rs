@@ -28,7 +28,8 @@ impl Outlook<'_> {
         checkout: &WorkTree,
     ) -> CommandResult<Vec<CommandError>> {
         let may_be_applied = |watched: &&Watched| !watched.is_synced() || may_bypass_owner(&args.command);
-        let sourced = self.workloads.iter().filter(|one| matches!(one.source, Source::Concerned | Source::Unconcerned));
+        let all = self.workloads.iter().chain(&self.cron_jobs);
+        let sourced = all.filter(|one| matches!(one.source, Source::Concerned | Source::Unconcerned));
 
         let mut warnings = Vec::new();
         let mut refusals = Vec::new();
@@ -131,7 +132,9 @@ impl Outlook<'_> {
         checkout: &WorkTree,
         watched: &Watched,
     ) -> CommandResult<Option<DirectDeploy<'a>>> {
-        let Some(deploy) = DirectDeploy::of(&args.command).filter(|_| !args.force.force && !self.is_undo) else {
+        let Some(deploy) = DirectDeploy::of(&args.command)
+            .filter(|deploy| !deploy.has_overrides && !args.force.force && !self.is_undo)
+        else {
             return Ok(None);
         };
         let workload = &watched.live.reference;

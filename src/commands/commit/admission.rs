@@ -9,14 +9,23 @@ use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::error::{CommandError, CommandResult};
 use crate::workflows::validated_values::WorkloadState;
 
-/// Refuses to write values to which admission objects. With `--force` and without `--strict`, it only warns.
+struct Objection {
+    text: String,
+    /// It is only recorded, so the rule may have changed since.
+    is_outdated: bool,
+}
+
+/// Refuses to write values to which admission objects. `--force` overrides that, and `--strict` overrides `--force`.
 pub(super) async fn check(
     chooser: &Chooser<'_>,
     present: &WorkloadState,
     item: CommitItem,
 ) -> CommandResult<CommitItem> {
-    let Some(objection) = objection(chooser.session, present, &item).await else { return Ok(item) };
-    if (chooser.args.strict || !chooser.args.force) && !item.placement.changes.is_empty() {
+    let Some(Objection { text: objection, is_outdated }) = objection(chooser.session, present, &item).await else {
+        return Ok(item);
+    };
+    let is_refused = chooser.args.strict || !(chooser.args.force || is_outdated);
+    if is_refused && !item.placement.changes.is_empty() {
         let message = format!("{} cannot keep the values: {objection}", present.reference);
         return Err(CommandError::refused(message)
             .hint("choose values that admission accepts unchanged, or change its rule first"));
@@ -26,7 +35,7 @@ pub(super) async fn check(
 }
 
 /// Admission's answer of today. For a user who may not ask, the one that the run has recorded.
-async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem) -> Option<String> {
+async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem) -> Option<Objection> {
     let is_proposal = item.evidence.is_proposal();
     if item.is_undo() || item.placement.custom_resource.is_some() {
         return None;
@@ -34,10 +43,11 @@ async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem
     let next_pod = ask(session, present, &item.recommendation).await?;
     let is_answered = next_pod.not_checked.is_empty();
     if is_answered || is_proposal {
-        return next_pod.objection.as_ref().map(ToString::to_string);
+        return next_pod.objection.map(|objection| Objection { text: objection.to_string(), is_outdated: false });
     }
     let recorded = item.evidence.validated.last()?.started.not_admitted.as_ref()?;
-    Some(format!("when their run started, {recorded}; kapr could not ask admission again"))
+    let text = format!("when their run started, {recorded}; kapr could not ask admission again");
+    Some(Objection { text, is_outdated: true })
 }
 
 /// `None` for a workload without a template that kapr can try.

@@ -30,7 +30,7 @@ impl DeployGate {
         first_template: &mut Option<Value>,
     ) -> (AdoptionStep, Vec<String>) {
         let before = first_template.get_or_insert_with(|| snapshot.workload["spec"]["template"].clone());
-        if let Some(restoration) = self.stale.as_ref().and_then(|stale| stale.restoration(before, snapshot)) {
+        if let Some(restoration) = self.stale.as_ref().and_then(|stale| stale.restoration(adoption, before, snapshot)) {
             return (AdoptionStep::Write(vec![restoration.write]), restoration.fields);
         }
 

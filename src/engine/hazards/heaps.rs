@@ -102,9 +102,18 @@ async fn read_template(
     }
 
     let template = cluster.template_manifest(&workload.reference).await?;
+    Ok(of_template(cluster, workload, &template, limits).await)
+}
+
+pub(super) async fn of_template(
+    cluster: &KubeCluster,
+    workload: &WorkloadView,
+    template: &Value,
+    limits: &ContainerResources,
+) -> Vec<HeapCheck> {
     let containers =
-        containers_of(&template).filter(|one| one["name"].as_str().is_some_and(|name| limits.contains_key(name)));
+        containers_of(template).filter(|one| one["name"].as_str().is_some_and(|name| limits.contains_key(name)));
     let names = containers.flat_map(config_map_names).collect();
     let maps = cluster.config_maps(&workload.reference.namespace, names).await;
-    Ok(heaps_at_next_start(&template, &maps, limits))
+    heaps_at_next_start(template, &maps, limits)
 }

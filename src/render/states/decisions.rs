@@ -13,8 +13,8 @@ pub(super) const BRANCH: Section = Section {
     rows: rows!(Decision {
         OutsideSelection => [
             "The object is not selected, is in another namespace or environment, or is new.",
-            "It only names the object.",
-            "It only names the object.",
+            "It names the object.",
+            "It names the object, and [checks its decreases](../guides/adopt.md#the-deploy-command).",
         ],
         Refused => [
             "kapr objects to the change, and the output says why.",
@@ -29,7 +29,7 @@ pub(super) const BRANCH: Section = Section {
         CannotBeTested => [
             "The branch makes a change that no resize can apply, or removes the workload.",
             "It names the change, and rolls out the other values.",
-            "It warns, and does not hold the workload.",
+            "It names the change, and does not hold the workload.",
         ],
         AlreadyDeployed => [
             "The pod template in the cluster already has the values.",

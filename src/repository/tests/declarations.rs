@@ -90,7 +90,7 @@ fn a_declared_release_that_builds_on_this_one_is_another_environment() {
         "releases:\n- {name: shop-test, chart: chart, valuesFiles: [env/common.yaml, env/prod.yaml, env/test.yaml]}\n";
     let mut tree = central("env: {SITE: www}\n", "env: {SITE: test}\n").with(&[(CONFIG_FILE, config)]);
     declare(&mut tree, "env/prod.yaml");
-    assert_eq!(tree.refusal(), "editing env/prod.yaml would also change release shop-test (.kapr.yaml)");
+    assert_eq!(tree.lowering().refusal(), "editing env/prod.yaml would also change release shop-test (.kapr.yaml)");
 }
 
 /// A helmfile with an optional file of secrets, and an optional file for each environment.

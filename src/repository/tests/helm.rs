@@ -303,7 +303,7 @@ fn a_named_file_that_a_later_file_overrides_is_refused() {
 #[case::outside_the_chart("envs/prod/values.yaml")]
 #[ignore = "needs helm"]
 fn chart_defaults_are_edited_only_if_other_values_files_override_them(#[case] file: &str) {
-    let mut tree = installed(&[(file, "env: prod\n")], "");
+    let mut tree = installed(&[(file, "resources: {}\nenv: prod\n")], "");
     assert_eq!(tree.refusal(), format!("editing chart/values.yaml would also change {file}"));
     tree.put(file, LARGER_RESOURCES);
     let other = format!("helm template web chart -f {file}");
@@ -392,7 +392,7 @@ fn an_app_of_apps_environment_that_fails_to_render_is_not_ruled_out() {
 #[case::common("deploy/common.yaml", "deploy/test.yaml")]
 #[ignore = "needs helm"]
 fn a_lower_layer_is_edited_only_if_the_files_beside_it_override_it(#[case] lower: &str, #[case] upper: &str) {
-    let mut tree = installed(&[(lower, "team: a\n"), (upper, "env: test\n")], "team: a\n");
+    let mut tree = installed(&[(lower, "team: a\n"), (upper, "resources: {}\n")], "team: a\n");
     assert_eq!(tree.refusal(), format!("editing {lower} would also change {upper}"));
     tree.put(upper, LARGER_RESOURCES);
     let ours = format!("helm template web chart -f {lower}");

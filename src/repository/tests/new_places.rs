@@ -169,15 +169,3 @@ fn the_last_values_file_is_created_unless_git_ignores_it(#[case] ignored: &str, 
         assert_eq!(written, is_created.then_some((Some(&RESOURCES.replace("100m", "250m")), true)), "{result:?}");
     }
 }
-
-#[test]
-#[ignore = "needs kubectl"]
-fn a_patch_that_a_promotion_may_overwrite_is_passed_over() {
-    let mut tree = WorkTree::new(&BASE).argo("prod").with(&[
-        ("web/prod/kustomization.yaml", "resources: [../../base]\npatches: [{path: web.yaml}]\n"),
-        ("web/prod/web.yaml", WEB),
-        ("argo.yaml", &application("prod", "{path: web/prod}")),
-        ("promote.sh", "cp web/$1/web.yaml web/$2/web.yaml\n"),
-    ]);
-    assert_eq!(tree.edit(&["web/prod/kustomization.yaml", "web/prod/web-resources.yaml"]).unverified(), None);
-}

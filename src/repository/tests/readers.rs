@@ -12,7 +12,7 @@ const SHARED: &str = "domain: example.com\n";
 /// The release `worker` has these values, and a chart of its own that also reads `resources`.
 fn beside_worker(files: &[(&str, &str)], values: &str) -> WorkTree {
     let template = "kind: ConfigMap\nmetadata: {name: worker}\ndata: {cpu: '{{ .Values.resources.requests.cpu }}'}\n";
-    let mut tree = installed(&[("prod.yaml", SHARED)], SHARED).with(files).with(&[
+    let mut tree = installed(&[("prod.yaml", SHARED)], SHARED).with(&[
         ("worker/Chart.yaml", "apiVersion: v2\nname: worker\nversion: 1.0.0\n"),
         ("worker/values.yaml", "resources: {requests: {cpu: 900m}}\n"),
         ("worker/templates/worker.yaml", template),
@@ -20,7 +20,7 @@ fn beside_worker(files: &[(&str, &str)], values: &str) -> WorkTree {
 
     tree.live.other_releases.push(other_release("worker", "worker", values));
     tree.options.naming.values_file = Some("prod.yaml".to_owned());
-    tree.lowering()
+    tree.with(files).lowering()
 }
 
 pub(super) fn other_release(name: &str, chart: &str, values: &str) -> OtherRelease {
@@ -145,7 +145,7 @@ fn a_shallow_clone_may_hide_the_revision_that_a_release_has(#[case] own_file: &s
     commit(&mut tree, AFTER, "prod.yaml", THREE_KEYS);
 
     assert_eq!(tree.place().is_err(), is_shared);
-    assert_eq!(shallow(tree).place().unwrap().unverified().is_some(), is_shared);
+    assert_eq!(shallow(tree).place().is_err(), is_shared);
 }
 
 #[rstest]

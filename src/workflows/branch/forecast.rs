@@ -3,13 +3,15 @@
 //! | its manifest in the merge | what counts against the deploy |
 //! |---|---|
 //! | differs from that of the deployed branch, or the workload is selected | every finding |
-//! | is the same, but may be pushed and not deployed yet | a rejected value, and the loss of an increase that only the pods have |
+//! | is the same, but may be pushed and not deployed yet | a rejected value, a hazard, and the loss of an increase that only the pods have |
 //! | is the same, and of another Helm release than those that are deployed | nothing |
 //! | cannot be rendered | only the values of `commit -f` |
 //!
 //! If the manifest is the same, a hotfix in the template is only `exposed`: the deploy need not apply it again.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
 
 use super::deployed::Deployed;
 use super::reach::DeployReach;
@@ -34,6 +36,8 @@ pub(crate) struct Watched {
     pub running: Running,
     /// `None` if nothing was rendered for it.
     pub forecast: Option<DeployForecast>,
+    /// Set if the deploy may give it other values than its template has, whether or not the checkout changes it.
+    pub arrival: Option<Arrival>,
     /// Why its source could not be rendered.
     pub problem: Option<String>,
     pub source: Source,
@@ -41,6 +45,13 @@ pub(crate) struct Watched {
     pub exposed: Vec<Lowering>,
     /// Unset for another Helm release than those that are deployed. It is rendered only if its template changes.
     pub is_in_reach: bool,
+}
+
+/// What the merge renders for a workload.
+pub(crate) struct Arrival {
+    pub values: ContainerResources,
+    /// `null` for a chart that is not rendered.
+    pub object: Value,
 }
 
 /// What the repository has for a workload.
@@ -95,6 +106,7 @@ impl Watched {
             live,
             running,
             forecast: None,
+            arrival: None,
             problem: None,
             source: Source::Absent,
             exposed: Vec::new(),
@@ -208,6 +220,7 @@ impl BranchReader {
 
         let values = &source.values;
         let template = watched.running.applied(values.after_merge(), &values.deployed);
+        watched.arrival = Some(Arrival { values: template.clone(), object: source.after.clone() });
         watched.forecast = Some(DeployForecast {
             findings: self.compare_deploy(workload, &watched.running, &values.deployed, &template).await?,
             changes_template: true,
@@ -224,11 +237,14 @@ impl BranchReader {
 
     /// For a manifest that the checkout is not known to change.
     async fn forecast_unchanged(&self, watched: &mut Watched, reach: &DeployReach) -> CommandResult<()> {
-        let Watched { live, running, .. } = &*watched;
+        let (live, running) = (&watched.live, &watched.running);
         let workload = &live.reference;
         let is_selected = reach.selects(workload);
         let is_wanted = is_selected || reach.proposed.contains(workload) || running.is_at_risk();
-        if !is_wanted && !running.has_raised_template() {
+        let is_compared = is_wanted || running.has_raised_template();
+        // A sync does not wait for the command.
+        let may_arrive = reach.precedes_deploy && (is_selected || !watched.is_synced());
+        if !is_compared && !may_arrive {
             return Ok(());
         }
         let merged = match Box::pin(self.merged_manifest(workload)).await? {
@@ -241,6 +257,12 @@ impl BranchReader {
         };
 
         let template = running.applied(&merged.values, &merged.values);
+        let has_other_values = may_arrive && !live.template.gives_all(&template);
+        watched.arrival = has_other_values.then(|| Arrival { values: template.clone(), object: merged.object });
+        if !is_compared {
+            return Ok(());
+        }
+
         let mut findings = self.compare_deploy(workload, running, &merged.values, &template).await?;
         // The same template replaces no pod. The command may give a selected workload its image.
         if live.template.gives_all(&template) && (merged.has_live_fields || is_selected) {

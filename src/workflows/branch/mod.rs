@@ -33,6 +33,7 @@ pub(crate) mod ignored;
 pub(crate) mod merge;
 mod merged;
 pub(crate) mod merged_work;
+mod other_objects;
 pub(crate) mod reach;
 pub(crate) mod reader;
 pub(crate) mod remote_tip;

@@ -7,8 +7,8 @@ use super::reader::releases::DeployedReleases;
 use super::{BranchReader, Chosen};
 use crate::cli::session::{Session, read_concurrently};
 use crate::cluster::resources::{manifests, namespaces};
-use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::branch::comparison::may_be_at_risk;
 use crate::core::review::proposal::Proposal;
 use crate::error::CommandResult;
@@ -57,11 +57,7 @@ impl DeployReach {
         let mut all = Watched::read_all(session, &(&near - &self.decided)).await?;
         let Some(reader) = reader else { return Ok(all) };
 
-        let of_files = self.of_files.iter().map(|proposal| &proposal.workload);
-        let deployed =
-            self.selected.iter().chain(&self.proposed).chain(&self.judged).chain(of_files).cloned().collect();
-        let releases = Box::pin(reader.deployed_releases(&deployed)).await;
-        let releases = &unless_stopped(session, "other releases", releases)?.unwrap_or_default();
+        let releases = &self.releases(session, reader).await?;
         Box::pin(reader.forecast_all(session, &mut all, self, releases)).await?;
         self.spare_other_releases(&mut all);
 
@@ -76,10 +72,41 @@ impl DeployReach {
         // Without a sync, only the command decides which namespaces it deploys to.
         for watched in far.iter_mut().filter(|watched| !watched.is_synced()) {
             watched.forecast = None;
+            watched.arrival = None;
         }
 
         all.extend(outside_terminating_namespaces(session, far).await);
         Ok(all)
+    }
+
+    /// The `CronJob`s that the deploy can reach. They have no pods that could be checked afterwards.
+    pub(crate) async fn forecast_cron_jobs(
+        &self,
+        session: &Session,
+        reader: &BranchReader,
+    ) -> CommandResult<Vec<Watched>> {
+        let listed = unless_stopped(session, "CronJobs", Box::pin(reader.cron_jobs(&self.namespaces)).await)?;
+        let Some(listed) = listed.filter(|listed| !listed.is_empty()) else { return Ok(Vec::new()) };
+
+        let session = &session.read_only_snapshot();
+        let mut all = Watched::read_all(session, &listed).await?;
+        Box::pin(reader.forecast_all(session, &mut all, self, &self.releases(session, reader).await?)).await?;
+        Ok(all)
+    }
+
+    /// Whether the gate has judged what the branch gives it.
+    pub(crate) fn has_judged(&self, watched: &Watched) -> bool {
+        let workload = &watched.live.reference;
+        let is_changed = watched.forecast.as_ref().is_some_and(|forecast| forecast.changes_template);
+        let is_of_gate = workload.kind == WorkloadKind::CronJob && self.judged_namespaces.contains(&workload.namespace);
+        self.judged.contains(workload) || (is_of_gate && is_changed)
+    }
+
+    async fn releases(&self, session: &Session, reader: &BranchReader) -> CommandResult<DeployedReleases> {
+        let of_files = self.of_files.iter().map(|proposal| &proposal.workload);
+        let deployed = self.selected.iter().chain(&self.proposed).chain(&self.judged).chain(of_files);
+        let releases = Box::pin(reader.deployed_releases(&deployed.cloned().collect())).await;
+        Ok(unless_stopped(session, "other releases", releases)?.unwrap_or_default())
     }
 
     /// Those of the selected namespaces, and of the others that the checkout changes.

@@ -16,29 +16,23 @@ use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::hint;
-use crate::core::model::workload::managed_by::ManagedBy;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
 use crate::core::preflight::branch::objection::Objection;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review, Untested};
+use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review};
 use crate::core::rollout::final_check::{FinalCheck, Live};
 use crate::error::{CommandError, CommandResult};
-use crate::render::preflight::branch::other_kind_hints;
-use crate::render::review::{BranchReview, ChangedObject, UncheckedFile};
+use crate::render::review::{BranchReview, UncheckedFile};
 use crate::repository::CONFIG_FILE;
 use crate::repository::committed::objects::{ObjectChange, RenderedObject};
 use crate::repository::files::is_documentation;
 use crate::workflows::live_source::read_sources_ahead;
 use crate::workflows::selection::Unread;
 use crate::workflows::validated_values::WorkloadState;
-
-/// The kinds of `workloads_in`.
-const SURVEYED_KINDS: [WorkloadKind; 4] =
-    [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet, WorkloadKind::Rollout];
 
 /// A workload whose source the branch touches.
 pub(super) struct Touched {
@@ -70,8 +64,8 @@ pub(crate) struct Survey {
     unknown: Vec<(WorkloadRef, Review)>,
     /// The workloads whose source is in the repository and unchanged.
     pub(super) untouched: Vec<WorkloadRef>,
-    /// Those of which it has no known source, and that no owner syncs from elsewhere.
-    without_source: Vec<WorkloadRef>,
+    /// Those of which it has no known source.
+    pub(super) without_source: Vec<WorkloadRef>,
     /// The sources of `CronJob`s and custom resources that the branch touches.
     pub(super) other_sources: Vec<OtherSource>,
     /// The other objects that the merge changes.
@@ -147,7 +141,8 @@ impl Survey {
                 self.deployed.push(deployed);
             }
         }
-        self.read_outside(reader).await
+        self.read_outside(reader).await?;
+        self.retain_suspects(session).await
     }
 
     /// Reads the sources in turn, because they share renders, and the cluster side by side. `session` must be a snapshot.
@@ -165,11 +160,6 @@ impl Survey {
             progress::update(index + 1, workloads.len());
             let reading = self.read_source(reader, workload).await;
             readings.extend(self.unless_passed(workload, reading)?.map(|reading| (workload, reading)));
-        }
-        for (workload, _) in readings.iter().filter(|(_, full)| matches!(full.reading, Reading::Absent)) {
-            let live = self.unless_passed(workload, session.find_workload(workload).await)?.flatten();
-            let is_unsynced = live.is_some_and(|live| !live.managed_by.is_some_and(ManagedBy::syncs_git));
-            self.without_source.extend(is_unsynced.then(|| (*workload).clone()));
         }
         Box::pin(self.read_merged(session, reader, &mut readings)).await?;
         for (workload, full) in &mut readings {
@@ -232,7 +222,7 @@ impl Survey {
     fn add(&mut self, workload: WorkloadRef, full: FullReading, mut review: Option<Review>) {
         let FullReading { reading, unknown_revision } = full;
         match reading {
-            Reading::Absent => {}
+            Reading::Absent => self.without_source.push(workload),
             Reading::Unreadable(problem) => self.unreadable.push((workload, problem)),
             Reading::Removed(deployed) => {
                 self.add_deployed(&deployed);
@@ -267,41 +257,12 @@ impl Survey {
     }
 
     /// Whether a decrease that kapr cannot judge stops the command.
-    const fn refuses_unchecked(&self) -> bool {
+    pub(super) const fn refuses_unchecked(&self) -> bool {
         matches!(self.gate, Gate::Merge { .. }) && !self.force
     }
 
     fn reads_hazards(&self) -> bool {
         self.asks_admission && self.gate != Gate::Commit
-    }
-
-    /// Finds the changed objects that are none of the workloads that were read.
-    pub(crate) async fn read_outside(&mut self, reader: &BranchReader) -> CommandResult<()> {
-        for deployed in &self.deployed {
-            self.outside.extend(reader.changed_objects(deployed).await?);
-        }
-        let others = self.other_sources.iter().map(|other| &other.source);
-        let sources = self.touched.iter().map(|touched| &touched.source).chain(others);
-        let mut seen = BTreeSet::new();
-        let builds = sources.map(|source| &source.build_changes).filter(|changes| seen.insert(Arc::as_ptr(changes)));
-        for (object, change) in builds.flat_map(|changes| &changes.objects) {
-            let is_known = |(known, own): (&RenderedObject, &ObjectChange)| {
-                known.kind == object.kind && known.name == object.name && own == change
-            };
-            let is_workload = self.touched.iter().any(|touched| object.may_be(&touched.workload));
-            if !is_workload && !self.outside.iter().any(is_known) {
-                self.outside.insert(object.clone(), change.clone());
-            }
-        }
-        self.outside.retain(|object, _| {
-            let is_own = |Touched { workload, source, .. }: &Touched| {
-                let is_of_other_owner = object.owner.as_ref().is_some_and(|owner| source.shared_with.contains(owner));
-                object.may_be(workload) && source.inputs.contains(&object.source) && !is_of_other_owner
-            };
-            let mut decided = self.unreadable.iter().map(|(workload, _)| workload).chain(&self.removed);
-            !self.touched.iter().any(is_own) && !decided.any(|workload| object.may_be(workload))
-        });
-        Ok(())
     }
 
     async fn review(
@@ -345,7 +306,8 @@ impl Survey {
             review = review.refused_for(doubts.text().map(Objection::Unchecked));
         }
         if self.reads_hazards() && review.is_deployed_unheld() {
-            let objection = Box::pin(hazard_objection(session, &present, &review.changes, self.force)).await;
+            let objection =
+                Box::pin(hazard_objection(session, &present, &review.changes, &source.after, self.force)).await;
             review = review.refused_for(objection);
         }
         Ok(Some(review))
@@ -427,62 +389,6 @@ impl Survey {
         files
     }
 
-    /// The decisions on the objects that are none of the workloads.
-    pub(super) fn other_objects(&self) -> impl Iterator<Item = (ChangedObject, Review)> {
-        self.outside.iter().map(|(object, change)| {
-            let RenderedObject { kind, namespace, name, source, owner } = object.clone();
-            let whole = &self.whole_namespaces;
-            let may_be_selected = namespace.as_ref().map_or(!whole.is_empty(), |name| whole.contains(name));
-            let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
-            let review = match change {
-                ObjectChange::Changed { resources, .. } if may_be_selected && !is_resizable => {
-                    // Another environment may have a namesake, which frees nothing here.
-                    let review = match self.other_sources.iter().find(|other| other.renders(object)) {
-                        Some(live) => Review::of_other_kind(resources, live.requests)
-                            .map(|review| review.refused_for(live.objection.clone())),
-                        None => Review::not_resizable(resources),
-                    };
-                    review.unwrap_or_else(Review::outside_selection)
-                }
-                ObjectChange::Changed { resources, .. } if self.is_unlisted(object) => {
-                    Review::unlisted(resources).unwrap_or_else(Review::outside_selection)
-                }
-                ObjectChange::Changed { .. } | ObjectChange::Added | ObjectChange::Removed => {
-                    Review::outside_selection()
-                }
-            };
-            let new_pods = if let ObjectChange::Changed { new_pods, .. } = change { Some(*new_pods) } else { None };
-            let review = review.with_new_pods(new_pods).refused_for(self.unchecked_decrease(object, change));
-            (ChangedObject { kind, namespace, name, source: Some(source), owner }, review)
-        })
-    }
-
-    /// A decrease that a canary could test, if kapr could tie it to its workload.
-    fn unchecked_decrease(&self, object: &RenderedObject, change: &ObjectChange) -> Option<Objection> {
-        let ObjectChange::Changed { resources, .. } = change else { return None };
-        let cut = resources.iter().find(|change| change.is_cut())?;
-        let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == object.kind);
-        if !is_resizable || !self.refuses_unchecked() || self.deployed.iter().any(|deployed| deployed.is_only_undone())
-        {
-            return None;
-        }
-
-        if self.is_unlisted(object) {
-            return Some(Objection::Unchecked(Untested::Unlisted(cut.clone()).to_string()));
-        }
-        // A manifest without a namespace may be another environment's.
-        let workload = self.without_source.iter().find(|one| object.namespace.is_some() && object.may_be(one))?;
-        let source = &object.source;
-        Some(Objection::Unchecked(format!("{cut}, and kapr cannot tell whether {source} deploys {workload}")))
-    }
-
-    /// Whether the list has failed that would show if the object is selected.
-    fn is_unlisted(&self, object: &RenderedObject) -> bool {
-        let mut kinds = SURVEYED_KINDS.into_iter().chain([WorkloadKind::CronJob]);
-        let Some(kind) = kinds.find(|kind| kind.name() == object.kind) else { return false };
-        self.failed_reads.iter().any(|read| read.would_list(kind.plural(), object.namespace.as_deref()))
-    }
-
     /// Names every object that the gate refuses.
     pub(super) fn refusal(&self, headline: &str) -> Option<CommandError> {
         let refused = self.reviews().filter_map(|(workload, review)| {
@@ -493,14 +399,6 @@ impl Survey {
         let unread = (self.is_partial && self.gate.requires_canary())
             .then(|| CommandError::refused("it may change a namespace that you may not read"));
         combined(headline, self.unreadable_error().into_iter().chain(refused).chain(others).chain(unread).collect())
-    }
-
-    pub(super) fn refusals_of_other_kinds(&self) -> impl Iterator<Item = CommandError> {
-        self.other_objects().filter_map(|(object, review)| {
-            let Action::Refuse(objection) = self.gate.action(&review) else { return None };
-            let error = CommandError::refused(hint![format!("{object}: "), objection.message()]);
-            Some(CommandError { hints: other_kind_hints(&objection), ..error })
-        })
     }
 
     /// With `-A`, an error about a workload needs its namespace.

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::repository::{GIT_ENV, PACE, Team, team_with};
 
-/// The most that one more commit may add. One reads the earlier revision of a file that awaits its deploy.
-const GIT_RUNS_FOR_A_COMMIT: usize = 15;
+/// The most that one more commit may add. That includes reading the earlier revisions of its file.
+const GIT_RUNS_FOR_A_COMMIT: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct Runs {

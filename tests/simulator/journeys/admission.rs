@@ -28,7 +28,7 @@ async fn rejected_values_can_be_tried_but_not_kept() {
     journey.kapr("rollout deploy/web --requests=cpu=30m --persist=adopt --yes", 7).await;
     journey.kapr("rollout deploy/web --requests=cpu=30m --persist=pods --yes", 7).await;
     journey.recommend(&["web requests.cpu=30m"]);
-    journey.kapr("commit -f shop.yaml --strict --yes", 7).await;
+    journey.kapr("commit -f shop.yaml --yes", 7).await;
     journey.assert_untouched();
 
     journey.kapr("rollout deploy/web --requests=cpu=30m --yes", 0).await;

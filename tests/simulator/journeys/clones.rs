@@ -53,7 +53,8 @@ async fn a_promotion_is_read_at_its_tag() {
     journey.edit("owner.yaml", "v1.0", "v2.0");
     journey.write("notes.md", "Promoted\n");
     journey.push_all();
-    journey.kapr("adopt --from git --yes -- true", 0).await;
+    journey.kapr("adopt --from git --yes -- true", 7).await;
+    journey.kapr("adopt --from git --yes --force -- true", 0).await;
     journey.kapr("plan --from git --require-canary", 7).await;
 
     journey.git("tag v2.0 main");

@@ -8,6 +8,8 @@ pub(crate) struct DirectDeploy<'a> {
     /// The arguments that may name files or directories.
     pub paths: Vec<&'a str>,
     pub is_recursive: bool,
+    /// A flag such as `--set` or `--selector` means that the files do not say what is deployed.
+    pub has_overrides: bool,
     namespace: Option<&'a str>,
     words: &'a [String],
 }
@@ -17,6 +19,9 @@ impl<'a> DirectDeploy<'a> {
     pub(crate) fn of(command: &'a [String]) -> Option<Self> {
         let (program, words) = command.split_first()?;
         let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&word.as_str()));
+
+        let overrides = ["--set", "--post-renderer", "--selector", "-l", "--dry-run"];
+        let has_overrides = words.iter().any(|word| overrides.iter().any(|flag| word.starts_with(flag)));
 
         let (is_helm, paths) = match Path::new(program).file_stem()?.to_str()? {
             "kubectl" if has(&["apply", "replace"]) => {
@@ -29,13 +34,17 @@ impl<'a> DirectDeploy<'a> {
             _ => return None,
         };
         let namespace = values(words, &["-n", "--namespace"]).pop();
-        Some(Self { is_helm, paths, is_recursive: has(&["-R", "--recursive"]), namespace, words })
+        Some(Self { is_helm, paths, is_recursive: has(&["-R", "--recursive"]), has_overrides, namespace, words })
     }
 
     /// Whether it may deploy a workload of this namespace and Helm release, if it names one of its files.
     pub(crate) fn may_reach(&self, namespace: &str, release: Option<&str>) -> bool {
         let is_named = release.is_some_and(|release| self.words.iter().any(|word| word == release));
-        self.namespace.is_none_or(|own| own == namespace) && (is_named || !self.is_helm)
+        self.may_reach_namespace(namespace) && (is_named || !self.is_helm)
+    }
+
+    pub(crate) fn may_reach_namespace(&self, namespace: &str) -> bool {
+        self.namespace.is_none_or(|own| own == namespace)
     }
 }
 
@@ -64,10 +73,18 @@ mod tests {
     #[case("/usr/bin/kubectl --context prod replace --filename=a,b -fc", Some("a b c"))]
     #[case("kubectl apply -k=prod", Some("prod"))]
     #[case("helm upgrade web chart --values=prod.yaml", Some("upgrade web chart prod.yaml"))]
+    #[case("helm upgrade web chart --set tag=v2", None)]
+    #[case("kubectl apply -f . -l app=web", None)]
     #[case("kubectl rollout restart deployment/web", None)]
     #[case("sh -c kubectl apply -f web.yaml", None)]
     fn only_the_program_itself_counts(#[case] line: &str, #[case] paths: Option<&str>) {
-        assert_eq!(DirectDeploy::of(&words(line)).map(|deploy| deploy.paths.join(" ")).as_deref(), paths);
+        assert_eq!(
+            DirectDeploy::of(&words(line))
+                .filter(|deploy| !deploy.has_overrides)
+                .map(|deploy| deploy.paths.join(" "))
+                .as_deref(),
+            paths
+        );
     }
 
     #[rstest]

@@ -1,7 +1,8 @@
 //! What a deploy of a checkout takes back if the deployed branch has moved on, and the patch that restores it.
 //!
 //! The checkout has the image v1 and a new request. The deployed branch has released v2, so the merge has v2 and the
-//! request. If v1 arrives during the hold, v2 is restored, and the request stays.
+//! request. If v1 arrives during the hold together with the request, v2 is restored, and the request stays. Without the
+//! request, v1 is somebody else's rollback. A request or limit is restored only if it has gone down.
 //!
 //! These templates are never recorded, because their variables may hold secrets.
 
@@ -9,7 +10,10 @@ use serde_json::{Value, json};
 
 use super::snapshot::WorkloadSnapshot;
 use super::step::{AdoptionWrite, with_resource_version};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::resources::quantity::Millicores;
+use crate::core::record::journal::adoption::Adoption;
+use crate::core::record::persist::TemplateResources;
 
 const RESOURCES: &str = "resources";
 
@@ -48,12 +52,27 @@ impl StaleTemplate {
     }
 
     /// `None` unless the workload is held, and its template has gone back since `before`.
-    pub(crate) fn restoration(&self, before: &Value, snapshot: &WorkloadSnapshot) -> Option<Restoration> {
+    pub(crate) fn restoration(
+        &self,
+        adoption: &Adoption,
+        before: &Value,
+        snapshot: &WorkloadSnapshot,
+    ) -> Option<Restoration> {
         let (template, fields) = self.restore(before, &snapshot.workload["spec"]["template"]);
+        if fields.is_empty() || !snapshot.is_held() {
+            return None;
+        }
+
+        let [desired, previous] = [&adoption.desired, &adoption.previous].map(|blocks| {
+            blocks.iter().map(|(name, block)| (name.clone(), block.values())).collect::<ContainerResources>()
+        });
+        let awaited = desired.settings().filter(|value| !previous.gives(value)).collect();
+        let restored = json!({"metadata": snapshot.workload["metadata"], "spec": {"template": template}});
+        let has_awaited = TemplateResources::of(&restored)?.values().gives_all(&awaited);
+
         let operation = json!({"op": "replace", "path": "/spec/template", "value": template});
         let write = AdoptionWrite::Workload(with_resource_version(snapshot.resource_version(), vec![operation]));
-
-        (!fields.is_empty() && snapshot.is_held()).then_some(Restoration { write, fields })
+        has_awaited.then_some(Restoration { write, fields })
     }
 
     fn restore(&self, before: &Value, arrived: &Value) -> (Value, Vec<String>) {
@@ -82,7 +101,8 @@ impl<'a> Field<'a> {
             return items.filter(|item| !item.is_null()).collect();
         }
 
-        if !self.has_gone_back(is_in_resources(path)) {
+        let are_quantities = is_in_resources(path);
+        if !self.has_gone_back(are_quantities) || (are_quantities && !self.is_decrease(path)) {
             return self.arrived.clone();
         }
         restored.push(path.to_owned());
@@ -100,6 +120,16 @@ impl<'a> Field<'a> {
         is_not_merged && has(self.arrived, self.of_checkout) && !has(self.before, self.of_checkout)
     }
 
+    /// For a quantity, or a map of them that only one side has. An added limit is one, and so is a removed request.
+    fn is_decrease(self, path: &str) -> bool {
+        let is_limit = path.split('.').any(|key| key == "limits");
+        match amount(self.before).zip(amount(self.arrived)) {
+            Some((before, arrived)) => arrived < before,
+            None if is_limit => self.before.is_null(),
+            None => self.arrived.is_null(),
+        }
+    }
+
     fn map(self, part: impl Fn(&'a Value) -> &'a Value) -> Self {
         Self {
             of_checkout: part(self.of_checkout),
@@ -108,6 +138,11 @@ impl<'a> Field<'a> {
             arrived: part(self.arrived),
         }
     }
+}
+
+/// In thousandths, whatever its unit.
+fn amount(quantity: &Value) -> Option<u64> {
+    Millicores::parse(quantity.to_string().trim_matches('"')).ok().map(Millicores::get)
 }
 
 fn is_in_resources(path: &str) -> bool {
@@ -127,7 +162,6 @@ fn item<'a>(list: &'a Value, name: &str) -> &'a Value {
 
 /// Whether a field has what was rendered. The API server adds defaults, drops empty values and respells quantities.
 fn has(actual: &Value, rendered: &Value, are_quantities: bool) -> bool {
-    let amount = |value: &Value| Millicores::parse(value.to_string().trim_matches('"')).ok();
     match rendered {
         Value::Null => actual.is_null(),
         Value::Object(fields) => {
@@ -194,6 +228,13 @@ mod tests {
         let stale = StaleTemplate { of_checkout: with("v1"), of_merge: with("v2") };
 
         assert_eq!(stale.taken_back(&with(before), &with(arrived)), [""; 0]);
+    }
+
+    #[test]
+    fn a_decrease_is_never_restored() {
+        let stale = StaleTemplate { of_checkout: template(memory("1Gi")), of_merge: template(memory("256Mi")) };
+
+        assert_eq!(stale.taken_back(&stale.of_merge, &stale.of_checkout), [""; 0]);
     }
 
     #[test]

@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::BranchReader;
 use super::file_sets::FileSet;
 use super::releases::DeployedReleases;
-use crate::cli::session::Session;
+use crate::cli::session::{Session, read_concurrently};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::rollout::adopt::StaleTemplate;
 use crate::error::CommandResult;
 use crate::repository::committed::{Rendition, SourceQuery};
@@ -19,10 +19,13 @@ use crate::repository::images::OtherImage;
 use crate::repository::json;
 use crate::workflows::branch::forecast::{Source, Watched};
 use crate::workflows::live_source::{live_source, with_owners};
+use crate::workflows::operated::cron_jobs_in;
 
 /// A workload as the merge renders it.
 pub(crate) struct MergedManifest {
     pub values: ContainerResources,
+    /// `null` for a chart that is not rendered.
+    pub object: Value,
     /// Apart from the values, the live template has what it renders.
     pub has_live_fields: bool,
     /// The files that its source may read at HEAD.
@@ -65,6 +68,7 @@ impl BranchReader {
             Ok(merged) => Ok(Some(MergedManifest {
                 has_live_fields: merged.has_other_fields_of(&query.live.workload),
                 files: self.shared(&self.footprint(&self.head, &query).await?.files),
+                object: merged.manifest().clone(),
                 values: merged.values,
             })),
             Err(PlacementError::Absent { .. }) => Ok(None),
@@ -153,6 +157,19 @@ impl BranchReader {
             release: query.live.release_name().map(str::to_owned),
             namespace: query.live.release_namespace().unwrap_or(&workload.namespace).to_owned(),
         }))
+    }
+
+    /// Those of these namespaces, and of the others in which the checkout changes one.
+    pub(crate) async fn cron_jobs(&self, namespaces: &BTreeSet<String>) -> CommandResult<BTreeSet<WorkloadRef>> {
+        let mut namespaces = namespaces.clone();
+        if let Some(deployed) = self.default_deployed().await? {
+            let changed = self.changed_objects(&deployed).await?;
+            let cron_jobs = changed.keys().filter(|object| object.kind == WorkloadKind::CronJob.name());
+            namespaces.extend(cron_jobs.filter_map(|object| object.namespace.clone()));
+        }
+
+        let lists = namespaces.iter().map(async |namespace| Ok(cron_jobs_in(&self.session, namespace).await));
+        Ok(read_concurrently(lists).await?.into_iter().flatten().collect())
     }
 
     pub(crate) async fn is_undo(&self) -> CommandResult<bool> {

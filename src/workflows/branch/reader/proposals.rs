@@ -10,6 +10,9 @@ use crate::workflows::branch::deployed::{BranchCommit, Deployed};
 
 const UNDO_SENTENCES: [&str; 2] = [UNDOES, "This reverts commit "];
 
+/// What `git revert` calls the revert of a revert, since git 2.43 and before it.
+const REDO_SUBJECTS: [&str; 2] = ["Reapply \"", "Revert \"Revert \""];
+
 pub(super) struct Proposals {
     /// Oldest first, up to the first other commit that changes the workload's files.
     pub leading: Vec<Proposal>,
@@ -57,7 +60,9 @@ impl BranchCommit {
 
     fn undoes(&self) -> bool {
         let mut lines = self.entry.message.lines();
-        self.reverts() || lines.any(|line| UNDO_SENTENCES.iter().any(|sentence| line.starts_with(sentence)))
+        let has_sentence = lines.any(|line| UNDO_SENTENCES.iter().any(|sentence| line.starts_with(sentence)));
+        let undoes_undo = REDO_SUBJECTS.iter().any(|subject| self.entry.message.starts_with(subject));
+        (self.reverts() || has_sentence) && !undoes_undo
     }
 }
 

@@ -10,7 +10,7 @@ use super::team::{Team, release_of};
 /// The lines of an output that a user would paste. `adopt --hold` needs a second terminal, so it gets the merge and the
 /// following lines as its command.
 fn commands(output: &str) -> Vec<String> {
-    let joined = output.replace("\\\n", "");
+    let joined = output.replace("\\\n", "").replace("YOUR_DEPLOY_COMMAND", "deploy");
     let listed = joined.lines().filter_map(|line| line.strip_prefix("next").or(line.strip_prefix("  ")));
 
     let mut commands = Vec::new();
@@ -19,9 +19,6 @@ fn commands(output: &str) -> Vec<String> {
         if let Some(adopt) = line.strip_suffix(" --hold") {
             let rest = lines.by_ref().filter_map(command_for).collect::<Vec<_>>();
             commands.push(format!("{adopt} -- sh -c '{}'", rest.join(" && ")));
-        } else if line.starts_with("while that waits, deploy") {
-            let adopt = commands.pop().unwrap();
-            commands.push(format!("{} && deploy\"", adopt.strip_suffix('"').unwrap()));
         } else {
             commands.extend(command_for(line));
         }
@@ -33,7 +30,6 @@ fn command_for(line: &str) -> Option<String> {
     match line {
         _ if ["git ", "kubectl ", "gh "].iter().any(|program| line.starts_with(program)) => Some(line.to_owned()),
         _ if line.contains("merge the pull request") => Some("gh pr merge".to_owned()),
-        _ if line.starts_with("deploy the commit") => Some("deploy".to_owned()),
         _ => None,
     }
 }

@@ -194,7 +194,8 @@ async fn a_new_patch_and_new_settings_are_part_of_their_commits() {
     assert_eq!(uncommitted(&shop), "");
 
     let chart = format!("{COMMIT} --values-file=chart/values.yaml --values-path=app=web.resources");
-    from_outside(&shop, "", &chart).await.succeeds();
+    assert_says(&from_outside(&shop, "", &chart).await.exits_with(7), &["from a preset", "--force"]);
+    from_outside(&shop, "", &format!("{chart} --force")).await.succeeds();
     assert_eq!(files_of_last_commit(&shop), ".kapr.yaml\nchart/values.yaml\n");
     assert_eq!(shop.read("chart/values.yaml"), "web:\n  resources:\n    requests:\n      cpu: 150m\n");
     assert_eq!(uncommitted(&shop), "");

@@ -116,6 +116,26 @@ async fn every_path_refuses_the_same_harm(
 
 #[rstest]
 #[tokio::test(start_paused = true)]
+async fn harm_that_is_merged_already_is_not_deployed(#[values(Way::MergeWithoutPods, Way::CronJob)] way: Way) {
+    let shop = lowering(way, Harm::Heap, "256Mi").await;
+    shop.git("push origin HEAD:main");
+
+    assert!(!is_written(&shop, way, Harm::Heap, "256Mi", "").await);
+}
+
+#[rstest]
+#[case::lowered_too("512Mi", "-Xmx256m", true)]
+#[case::raised("800Mi", "-Xmx900m", false)]
+#[tokio::test(start_paused = true)]
+async fn the_heap_is_that_of_the_branch(#[case] limit: &str, #[case] heap: &str, #[case] is_merged: bool) {
+    let shop = lowering(Way::CronJob, Harm::Heap, limit).await;
+    push_edit(&shop, "-Xmx512m", heap);
+
+    assert_eq!(is_written(&shop, Way::CronJob, Harm::Heap, limit, "").await, is_merged);
+}
+
+#[rstest]
+#[tokio::test(start_paused = true)]
 async fn a_refused_workload_is_dropped(#[values(Way::MergeWithoutPods, Way::CronJob)] way: Way) {
     let shop = lowering(way, Harm::Heap, "256Mi").await;
     shop.edit("api.yaml", "200m", "300m");
@@ -144,6 +164,16 @@ async fn an_undo_is_merged_despite_a_hazard(
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_revert_of_an_undo_is_no_undo() {
+    let shop = lowering(Way::CronJob, Harm::Heap, "256Mi").await;
+    for line in ["revert --no-edit HEAD", "push origin HEAD:main", "revert --no-edit HEAD", "push origin HEAD"] {
+        shop.git(line);
+    }
+
+    assert!(!is_written(&shop, Way::CronJob, Harm::Heap, "256Mi", "").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hold_is_refused_unless_the_deployed_branch_has_the_values() {
     let shop = lowering(Way::MergeWithPods, Harm::Heap, "256Mi").await;
     shop.kapr("adopt deployment/api --hold --yes").await.exits_with(7);
@@ -163,17 +193,24 @@ async fn a_hold_is_refused_unless_the_deployed_branch_has_the_values() {
 
 #[tokio::test(start_paused = true)]
 async fn a_decrease_outside_the_selection_needs_its_canary() {
-    let shop = on_branch(team()).await;
-    shop.edit("api.yaml", "cpu: 100m", "cpu: 60m");
+    let shop = team().start().await;
+    let namespace = "apiVersion: v1\nkind: Namespace\nmetadata: {name: billing}\n";
+    shop.write("billing.yaml", &shop.read("api.yaml").replace("shop", "billing"));
+    shop.sandbox.apply_yaml(&format!("{namespace}---\n{}", shop.read("billing.yaml"))).await.unwrap();
+    shop.settle().await;
     shop.push_all();
-    shop.kapr(&format!("rollout deployment/web --from git {PACE}")).await.succeeds();
-    let both = [shop.read("web.yaml"), shop.read("api.yaml")].join("---\n");
 
-    let (refused, has_run) = deploy(&shop, "deployment/web --from git -- merge", &both).await;
-    assert_says(&refused.exits_with(7), &["deployment/api is outside the selection", "60m"]);
+    shop.git("switch --create resize");
+    shop.edit("billing.yaml", "cpu: 100m", "cpu: 60m");
+    push_edit(&shop, "cpu: 100m", "cpu: 50m");
+    roll_out_branch(&shop, "").await.succeeds();
+    let both = [shop.read("web.yaml"), shop.read("billing.yaml")].join("---\n");
+
+    let (refused, has_run) = deploy(&shop, &format!("{BRANCH} -- merge"), &both).await;
+    assert_says(&refused.exits_with(7), &["(namespace billing) is outside the selection", "60m"]);
     assert!(!has_run);
 
-    deploy(&shop, "deployment/web --from git --force -- merge", &both).await.0.succeeds();
+    deploy(&shop, &format!("{BRANCH} --force -- merge"), &both).await.0.succeeds();
 }
 
 /// During the review, main has released the image `v2`. The branch has passed its canary.
@@ -232,5 +269,5 @@ async fn a_value_that_admission_supplies_is_what_a_branch_replaces() {
     assert!(shop.git("log -1 --format=%B").contains("-1100Mi"));
 
     roll_out_branch(&shop, "").await.succeeds();
-    assert_says(&shop.kapr("plan -n shop --from git -o markdown").await.succeeds(), &["750Mi → 200Mi"]);
+    assert_says(&shop.kapr("plan -n shop --from git -o markdown").await.succeeds(), &["1500Mi → 400Mi"]);
 }
