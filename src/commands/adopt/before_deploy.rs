@@ -21,13 +21,11 @@ use crate::core::review::untestable_cuts;
 use crate::core::rollout::adopt::DirectDeploy;
 use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
-use crate::render::preflight::branch::other_kind_hints;
 use crate::repository::git::Git;
-use crate::workflows::branch::TakenBack;
 use crate::workflows::branch::forecast::{Source, Watched, unless_stopped, unrendered};
 use crate::workflows::branch::hazards::unjudged_objection;
 use crate::workflows::branch::reach::DeployReach;
-use crate::workflows::branch::{BranchReader, combined};
+use crate::workflows::branch::{BranchReader, TakenBack, combined, refusal_of_other_object};
 
 const REFUSAL: &str = "the command was not run";
 const HOLD_REFUSAL: &str = "nothing was held; do not deploy this checkout";
@@ -365,8 +363,7 @@ async fn harmful_values(args: &AdoptArgs, session: &Session, watched: &Watched) 
 
     let label = label(args, session, &live.reference);
     let objection = unjudged_objection(session, state, &values, &arrival.object, args.force.force).await;
-    Ok(unless_stopped(session, &label, objection)?.flatten().map(|objection| {
-        let error = CommandError::refused(hint![format!("{label}: "), objection.message()]);
-        CommandError { hints: other_kind_hints(&objection), ..error }
-    }))
+    Ok(unless_stopped(session, &label, objection)?
+        .flatten()
+        .map(|objection| refusal_of_other_object(&label, &objection)))
 }

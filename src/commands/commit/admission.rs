@@ -11,8 +11,8 @@ use crate::workflows::validated_values::WorkloadState;
 
 struct Objection {
     text: String,
-    /// It is only recorded, so the rule may have changed since.
-    is_outdated: bool,
+    /// The rule may have changed since the run.
+    is_only_recorded: bool,
 }
 
 /// Refuses to write values to which admission objects. `--force` overrides that, and `--strict` overrides `--force`.
@@ -21,10 +21,10 @@ pub(super) async fn check(
     present: &WorkloadState,
     item: CommitItem,
 ) -> CommandResult<CommitItem> {
-    let Some(Objection { text: objection, is_outdated }) = objection(chooser.session, present, &item).await else {
+    let Some(Objection { text: objection, is_only_recorded }) = objection(chooser.session, present, &item).await else {
         return Ok(item);
     };
-    let is_refused = chooser.args.strict || !(chooser.args.force || is_outdated);
+    let is_refused = chooser.args.strict || !(chooser.args.force || is_only_recorded);
     if is_refused && !item.placement.changes.is_empty() {
         let message = format!("{} cannot keep the values: {objection}", present.reference);
         return Err(CommandError::refused(message)
@@ -43,11 +43,11 @@ async fn objection(session: &Session, present: &WorkloadState, item: &CommitItem
     let next_pod = ask(session, present, &item.recommendation).await?;
     let is_answered = next_pod.not_checked.is_empty();
     if is_answered || is_proposal {
-        return next_pod.objection.map(|objection| Objection { text: objection.to_string(), is_outdated: false });
+        return next_pod.objection.map(|objection| Objection { text: objection.to_string(), is_only_recorded: false });
     }
     let recorded = item.evidence.validated.last()?.started.not_admitted.as_ref()?;
     let text = format!("when their run started, {recorded}; kapr could not ask admission again");
-    Some(Objection { text, is_outdated: true })
+    Some(Objection { text, is_only_recorded: true })
 }
 
 /// `None` for a workload without a template that kapr can try.

@@ -201,7 +201,7 @@ impl Chooser<'_> {
         let present = WorkloadState::find(self.session, &workload).await?;
         let validated = present.standing.values_with(None);
         let in_cluster = present.current_values();
-        for values in [&in_cluster].into_iter().chain([&validated]).filter_map(|all| all.get(&sharer.container)) {
+        for values in [&in_cluster, &validated].into_iter().filter_map(|all| all.get(&sharer.container)) {
             for (key, amount) in values.present() {
                 current.set(key, current.get(key).max(Some(amount)));
             }

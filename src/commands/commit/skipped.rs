@@ -84,8 +84,8 @@ pub(super) fn report(chooser: &Chooser<'_>, all: Vec<Skipped<'_>>, selected: usi
         refused.extend(group.iter().map(|one| Refused::new(one.workload, &one.error)));
     }
 
-    let is_known = |one: &Skipped<'_>| one.question().is_some_and(|question| question.variable_field.is_some());
-    let (maybe_shared, unknown): (Vec<_>, Vec<_>) = unknown.into_iter().partition(is_known);
+    let has_variable = |one: &Skipped<'_>| one.question().is_some_and(|question| question.variable_field.is_some());
+    let (maybe_shared, unknown): (Vec<_>, Vec<_>) = unknown.into_iter().partition(has_variable);
     refused.extend(report_unknown(chooser, unknown));
     refused.extend(report_unknown(chooser, maybe_shared));
     refused

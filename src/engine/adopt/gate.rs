@@ -42,7 +42,9 @@ impl DeployGate {
     }
 
     pub(super) fn note_restored(&self, fields: Vec<String>, is_written: bool) {
-        self.restored.send_modify(|all| all.extend(fields.into_iter().filter(|_| is_written)));
+        if is_written {
+            self.restored.send_modify(|all| all.extend(fields));
+        }
     }
 
     /// The fields of the template that the hold has restored.

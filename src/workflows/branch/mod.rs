@@ -52,6 +52,7 @@ use std::collections::BTreeMap;
 
 use futures::stream::{StreamExt as _, iter};
 
+pub(crate) use self::other_objects::refusal_of_other_object;
 pub(crate) use self::reader::deploy::TakenBack;
 pub(crate) use self::reader::namesakes::{Chosen, Identity};
 pub(crate) use self::reader::{BranchReader, Reading};

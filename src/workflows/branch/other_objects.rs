@@ -56,9 +56,8 @@ impl Survey {
             let RenderedObject { kind, namespace, name, source, owner } = object.clone();
             let whole = &self.whole_namespaces;
             let may_be_selected = namespace.as_ref().map_or(!whole.is_empty(), |name| whole.contains(name));
-            let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == kind);
             let review = match change {
-                ObjectChange::Changed { resources, .. } if may_be_selected && !is_resizable => {
+                ObjectChange::Changed { resources, .. } if may_be_selected && !is_surveyed(object) => {
                     // Another environment may have a namesake, which frees nothing here.
                     let review = match self.other_sources.iter().find(|other| other.renders(object)) {
                         Some(live) => Review::of_other_kind(resources, live.requests)
@@ -84,9 +83,8 @@ impl Survey {
     fn unchecked_decrease(&self, object: &RenderedObject, change: &ObjectChange) -> Option<Objection> {
         let ObjectChange::Changed { resources, .. } = change else { return None };
         let cut = resources.iter().find(|change| change.is_cut())?;
-        let is_resizable = SURVEYED_KINDS.iter().any(|known| known.name() == object.kind);
-        if !is_resizable || !self.refuses_unchecked() || self.deployed.iter().any(|deployed| deployed.is_only_undone())
-        {
+        let is_undo = self.deployed.iter().any(|deployed| deployed.is_only_undone());
+        if !is_surveyed(object) || !self.refuses_unchecked() || is_undo {
             return None;
         }
 
@@ -109,8 +107,7 @@ impl Survey {
     pub(super) fn refusals_of_other_kinds(&self) -> impl Iterator<Item = CommandError> {
         self.other_objects().filter_map(|(object, review)| {
             let Action::Refuse(objection) = self.gate.action(&review) else { return None };
-            let error = CommandError::refused(hint![format!("{object}: "), objection.message()]);
-            Some(CommandError { hints: other_kind_hints(&objection), ..error })
+            Some(refusal_of_other_object(&object.to_string(), &objection))
         })
     }
 
@@ -127,4 +124,14 @@ impl Survey {
         }
         Ok(())
     }
+}
+
+/// The error for an object whose objection no canary can lift.
+pub(crate) fn refusal_of_other_object(label: &str, objection: &Objection) -> CommandError {
+    let error = CommandError::refused(hint![format!("{label}: "), objection.message()]);
+    CommandError { hints: other_kind_hints(objection), ..error }
+}
+
+fn is_surveyed(object: &RenderedObject) -> bool {
+    SURVEYED_KINDS.iter().any(|kind| kind.name() == object.kind)
 }

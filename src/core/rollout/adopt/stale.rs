@@ -2,7 +2,8 @@
 //!
 //! The checkout has the image v1 and a new request. The deployed branch has released v2, so the merge has v2 and the
 //! request. If v1 arrives during the hold together with the request, v2 is restored, and the request stays. Without the
-//! request, v1 is somebody else's rollback. A request or limit is restored only if it has gone down.
+//! request, v1 comes from a rollback such as `kubectl rollout undo`, and stays. A request or limit is restored only if it
+//! has gone down.
 //!
 //! These templates are never recorded, because their variables may hold secrets.
 
