@@ -158,7 +158,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("namespaces", &["get"], "read the namespace's kapr.dev annotations"),
     optional("events", &["create"], "emit Events when a run starts or ends"),
     optional("events", LIST, "name the cause of a finding in status"),
-    optional("limitranges", LIST, "fit a VPA recommendation to the namespace's limits"),
+    optional("limitranges", LIST, "fit a VPA recommendation, and judge a value that a merge removes"),
     optional("controllerrevisions.apps", LIST, "date releases, and identify a DaemonSet's current pods"),
     optional("resourcequotas", LIST, "check that quotas allow resizing all pods"),
     optional("deployments.apps", LIST_WATCH, "select workloads, and share one watch across a fleet"),

@@ -29,6 +29,7 @@ fn limit_range(item: &api::LimitRangeItem) -> LimitRange {
         min: item.min.as_ref().map_or_default(amounts),
         max: item.max.as_ref().map_or_default(amounts),
         default: item.default.as_ref().map_or_default(amounts),
+        default_request: item.default_request.as_ref().map_or_default(amounts),
         max_ratio: ["cpu", "memory"].map(thousandths),
     }
 }

@@ -23,7 +23,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::deploy;
 use crate::repository::git::Git;
 use crate::workflows::branch::forecast::{Source, Watched, unless_stopped, unrendered};
-use crate::workflows::branch::hazards::unjudged_objection;
+use crate::workflows::branch::hazards::{in_place_of_removed, unjudged_objection};
 use crate::workflows::branch::reach::DeployReach;
 use crate::workflows::branch::{BranchReader, TakenBack, combined, refusal_of_other_object};
 
@@ -45,7 +45,7 @@ pub(super) struct Outlook<'a> {
     pub selected: &'a BTreeSet<WorkloadRef>,
     /// Git has another image than the template of a selected workload that no owner syncs.
     pub has_other_image: bool,
-    /// By label, what the hold restores if the command deploys the checkout without a merge.
+    /// By label, what kapr restores if the command deploys the checkout without a merge.
     pub stale: BTreeMap<String, TakenBack>,
     /// The command only takes values back, so neither a stale checkout nor a manifest that it leaves alone stops it.
     pub is_undo: bool,
@@ -353,7 +353,8 @@ async fn harmful_values(args: &AdoptArgs, session: &Session, watched: &Watched) 
     let Watched { state, live, arrival: Some(arrival), .. } = watched else { return Ok(None) };
     let validated = state.standing.values();
     let is_new = |value: &Setting| !live.template.gives(value) && !validated.has(value);
-    let values: ContainerResources = arrival.values.settings().filter(is_new).collect();
+    let replacements = in_place_of_removed(session, &live.reference, &live.template, &arrival.values).await;
+    let values: ContainerResources = arrival.values.settings().filter(is_new).chain(replacements.settings()).collect();
 
     // A rolling update stops at a pod that admission rejects, but the Jobs of a CronJob would not start.
     let has_decrease = !lowered(&values, [&state.current_values()]).is_empty();

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, Setting};
 
 /// The strictest bounds of a namespace's `LimitRange`s.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -13,6 +13,7 @@ pub struct LimitRange {
     pub max: Amounts,
     /// The default limits.
     pub default: Amounts,
+    pub default_request: Amounts,
     /// `maxLimitRequestRatio` in thousandths, for CPU and for memory.
     pub max_ratio: [Option<u64>; 2],
 }
@@ -52,6 +53,7 @@ impl LimitRange {
             min: self.min.combine(other.min, u64::max),
             max: lower_amounts(self.max, other.max),
             default: lower_amounts(self.default, other.default),
+            default_request: lower_amounts(self.default_request, other.default_request),
             max_ratio: [0, 1].map(|index| lower(self.max_ratio[index], other.max_ratio[index])),
         }
     }
@@ -90,6 +92,17 @@ impl LimitRange {
     pub fn with_defaults(&self, current: &ContainerResources) -> ContainerResources {
         let defaults = Resources { limits: self.default, ..Resources::default() };
         current.iter().map(|(name, current)| (name.clone(), defaults.overlaid(current))).collect()
+    }
+
+    /// What new pods get in place of the `removed` values. A request without a default becomes zero, and such a limit is
+    /// left out.
+    pub(crate) fn in_place_of(&self, removed: &ContainerResources) -> ContainerResources {
+        let defaults = Resources { requests: self.default_request, limits: self.default };
+        let replacement = |Setting { slot, .. }| {
+            let amount = defaults.get(slot.key).or_else(|| (!slot.key.is_limit()).then_some(0))?;
+            Some(Setting { slot, amount })
+        };
+        removed.settings().filter_map(replacement).collect()
     }
 
     /// The capped requests, and which of them changed. `current` is the result of [`Self::with_defaults`]. Containers
@@ -155,7 +168,7 @@ mod tests {
 
     fn range(min: &str, max: &str, default: &str) -> LimitRange {
         let of = |text: &str| if text.is_empty() { Amounts::default() } else { parse_resources(text).limits };
-        LimitRange { min: of(min), max: of(max), default: of(default), max_ratio: [None; 2] }
+        LimitRange { min: of(min), max: of(max), default: of(default), ..LimitRange::default() }
     }
 
     #[rstest]

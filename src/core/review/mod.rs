@@ -340,6 +340,17 @@ impl Review {
         self
     }
 
+    /// Adds what new pods get in place of the values that the branch removes.
+    #[must_use]
+    pub(crate) fn with_replacements(mut self, replacements: &ContainerResources) -> Self {
+        let cut = lowered(replacements, [&self.before]).settings().next();
+        self.untested_cut = self.untested_cut.or_else(|| Some(Untested::RemovedValue(cut?.slot)));
+
+        let limits = replacements.settings().filter(|value| value.slot.key.is_limit());
+        limits.for_each(|limit| self.after.set(limit));
+        self
+    }
+
     /// An earlier refusal stays.
     #[must_use]
     pub(crate) fn refused_for(self, objection: Option<Objection>) -> Self {

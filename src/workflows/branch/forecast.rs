@@ -257,7 +257,8 @@ impl BranchReader {
         };
 
         let template = running.applied(&merged.values, &merged.values);
-        let has_other_values = may_arrive && !live.template.gives_all(&template);
+        let has_other_values =
+            may_arrive && !(live.template.gives_all(&template) && template.gives_all(&live.template));
         watched.arrival = has_other_values.then(|| Arrival { values: template.clone(), object: merged.object });
         if !is_compared {
             return Ok(());

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::reader::BranchSource;
 use crate::cli::session::Session;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resources::{ContainerResources, Setting};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::branch::objection::Objection;
 use crate::core::preflight::hazards::{Refusal, Response, WritePath};
@@ -14,6 +14,24 @@ use crate::error::CommandResult;
 use crate::repository::json;
 use crate::workflows::adoption::prometheus_of;
 use crate::workflows::validated_values::WorkloadState;
+
+/// What new pods get in place of the values that the template has `before` a change, and lacks `after` it.
+pub(crate) async fn in_place_of_removed(
+    session: &Session,
+    workload: &WorkloadRef,
+    before: &ContainerResources,
+    after: &ContainerResources,
+) -> ContainerResources {
+    let given = before.iter().map(|(name, values)| (name.clone(), values.with_implied_requests()));
+    let is_removed = |value: &Setting| after.contains_key(&value.slot.container) && after.given(&value.slot).is_none();
+    let removed: ContainerResources = given.collect::<ContainerResources>().settings().filter(is_removed).collect();
+    if removed.is_empty() {
+        return removed;
+    }
+
+    let ranges = session.cluster.limit_ranges(&workload.namespace).await.unwrap_or_default();
+    ranges.container.in_place_of(&removed)
+}
 
 /// Why the template must not get these values. Those that a rollback has restored are not judged.
 /// `manifest` is the workload as it is rendered with them.
@@ -53,7 +71,8 @@ pub(crate) async fn unjudged_objection(
     force: bool,
 ) -> CommandResult<Option<Objection>> {
     if let Some(live) = present.workload.as_ref().filter(|_| !force) {
-        let change = TemplateChange::new(live, &present.pods, &present.standing, values);
+        let written = values.settings().filter(|value| value.amount > 0).collect();
+        let change = TemplateChange::new(live, &present.pods, &present.standing, &written);
         if let Some(objection) = session.preflight().require_next_pod(live, &change).await?.objection {
             return Ok(Some(Objection::NotAdmitted { objection, is_on_pods: false }));
         }
@@ -73,6 +92,8 @@ pub(super) async fn cron_job_objection(
         return Ok(None);
     }
     let present = WorkloadState::find(session, reference).await?;
-    let changes: ContainerResources = branch.head.settings().filter(|value| !branch.base.has(value)).collect();
+    let replacements = in_place_of_removed(session, reference, &branch.base, &branch.head).await;
+    let written = branch.head.settings().filter(|value| !branch.base.has(value));
+    let changes = written.chain(replacements.settings()).collect();
     unjudged_objection(session, &present, &changes, &source.after, force).await
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::deployed::{Deployed, Problem};
-use super::hazards::{cron_job_objection, hazard_objection};
+use super::hazards::{cron_job_objection, hazard_objection, in_place_of_removed, unjudged_objection};
 use super::reader::others::OtherSource;
 use super::reader::owners::FullReading;
 use super::reader::{BranchReader, BranchSource, Reading};
@@ -305,12 +305,32 @@ impl Survey {
             let doubts = source.doubts.harmful(review.has_decrease());
             review = review.refused_for(doubts.text().map(Objection::Unchecked));
         }
-        if self.reads_hazards() && review.is_deployed_unheld() {
-            let objection =
-                Box::pin(hazard_objection(session, &present, &review.changes, &source.after, self.force)).await;
-            review = review.refused_for(objection);
+        if self.reads_hazards() && review.new_pods().is_some() {
+            review = Box::pin(self.with_hazards(session, &present, review, source)).await?;
         }
         Ok(Some(review))
+    }
+
+    /// Judges the values that arrive without a hold. That includes those which take the place of removed ones.
+    async fn with_hazards(
+        &self,
+        session: &Session,
+        present: &WorkloadState,
+        review: Review,
+        source: &BranchSource,
+    ) -> CommandResult<Review> {
+        let BranchSource { values: branch, after: manifest, .. } = source;
+        let replacements = in_place_of_removed(session, &present.reference, &branch.base, &branch.head).await;
+        let values = review.changes.settings().chain(replacements.settings()).collect();
+
+        let objection = if !replacements.is_empty() {
+            unjudged_objection(session, present, &values, manifest, self.force).await?
+        } else if review.is_deployed_unheld() {
+            hazard_objection(session, present, &values, manifest, self.force).await
+        } else {
+            None
+        };
+        Ok(review.with_replacements(&replacements).refused_for(objection))
     }
 
     async fn conditions(
