@@ -252,7 +252,7 @@ impl Subject<'_> {
         Ok(is_edited || Box::pin(reader.may_have_deployed(self.before, snapshot)).await?)
     }
 
-    /// Without a hold, nothing could restore what a stale checkout has taken back.
+    /// Names what a stale checkout has taken back, and kapr has not restored.
     async fn has_gone_back(&self, snapshot: &Session) -> CommandResult<bool> {
         // Another release is rendered only now that the deploy has changed it.
         let is_unread = !self.before.is_in_reach && !self.before.is_synced() && !self.args.force.force;

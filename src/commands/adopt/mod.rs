@@ -7,6 +7,7 @@ mod hold_progress;
 mod preflight;
 mod prompt;
 mod refusals;
+mod restoration;
 mod selection;
 mod stale_checkout;
 mod summary;
@@ -23,6 +24,7 @@ use self::before_deploy::Outlook;
 use self::deploy_command::DeployCommand;
 use self::preflight::{Checked, check_all};
 use self::prompt::deploy_prompt;
+use self::restoration::UnheldWorkloads;
 use self::selection::{Selection, how_selected, select};
 use crate::cli::args::control::PreviewArg;
 use crate::cli::args::fleet::ContextsArg;
@@ -40,7 +42,6 @@ use crate::cli::ui::streams::{inform, say, stderr_columns, warn};
 use crate::cli::ui::{progress, signals};
 use crate::clock::Clock as _;
 use crate::commands::adopt::deploy_command::MergeFailure;
-use crate::core::base::name_list::name_list;
 use crate::core::model::suggestion::Suggestion;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
@@ -48,7 +49,6 @@ use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::hazards::overrides;
 use crate::core::record::run::outcome::StopReason;
 use crate::core::record::startup::StartupMode;
-use crate::core::review::MAX_FIELDS;
 use crate::core::rollout::adopt::Adoptable;
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::core::rollout::command_outcome::CommandOutcome;
@@ -242,7 +242,10 @@ async fn execute(
     let notes = SharedNotes::new(Scope::current().said.clone(), targets.len());
     let merge = MergeFailure { merges, is_synced, hold: in_scope(args, "adopt").with_flags(" --hold"), notes: &notes };
     let deploy = DeployCommand::new(&args.command, flags.clone(), output, merge);
-    let (outcomes, command_result) = adopt_all(args, targets, outlooks, &deploy, &notes).await;
+    let unheld = UnheldWorkloads::of(args, outlooks, &labels);
+    let adoptions = adopt_all(args, targets, outlooks, &deploy, &notes);
+    let (outcomes, command_result) = Box::pin(signals::alongside(unheld.watch(), adoptions)).await;
+    let restored = Box::pin(unheld.finish()).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deployed = deploy.outcome(command_result);
 
@@ -274,6 +277,13 @@ async fn execute(
         results.extend(aftermath.failures);
         if args.selection.is_git() {
             notes.note_merge(flags.show(in_scope(args, "rollback")));
+        }
+    }
+
+    for label in restored {
+        results.retain(|(other, result)| *other != label || !result.as_ref().is_ok_and(Outcome::is_success));
+        if results.iter().all(|(other, _)| *other != label) {
+            results.push((label, Ok(Outcome::Partial(Goal::Persisted))));
         }
     }
 
@@ -408,10 +418,7 @@ async fn adopt(
 
     let restored = deploy_gate.restored();
     if !restored.is_empty() {
-        let fields = name_list(restored, MAX_FIELDS);
-        session
-            .warn(&[format!("{label}: the deploy has taken back {fields}, which kapr has restored during the hold")]);
-        session.suggest("merge the deployed branch into this checkout, and deploy it now: kapr has restored nothing but this template".into());
+        restoration::report(session, &label, &restored);
         return if is_done { Ok(Outcome::Partial(Goal::Persisted)) } else { outcome };
     }
     if is_done && keeps_values { Ok(Outcome::RollbackIncomplete) } else { outcome }

@@ -1,7 +1,7 @@
 //! What a deploy of the checkout itself would take back: a release or an increase of the deployed branch, or the image
 //! that a pipeline has set.
 //!
-//! Only `kubectl` and `helm` are refused, because they cannot merge first. With any other command, the hold checks the
+//! Only `kubectl` and `helm` are refused, because they cannot merge first. With any other command, kapr checks the
 //! template that arrives.
 
 use std::collections::BTreeSet;

@@ -59,17 +59,27 @@ impl StaleTemplate {
         before: &Value,
         snapshot: &WorkloadSnapshot,
     ) -> Option<Restoration> {
-        let (template, fields) = self.restore(before, &snapshot.workload["spec"]["template"]);
-        if fields.is_empty() || !snapshot.is_held() {
-            return None;
-        }
-
         let [desired, previous] = [&adoption.desired, &adoption.previous].map(|blocks| {
             blocks.iter().map(|(name, block)| (name.clone(), block.values())).collect::<ContainerResources>()
         });
         let awaited = desired.settings().filter(|value| !previous.gives(value)).collect();
+        self.restoration_beside(&awaited, before, snapshot).filter(|_| snapshot.is_held())
+    }
+
+    /// `None` unless the template has gone back since `before`, and has the `awaited` values.
+    pub(crate) fn restoration_beside(
+        &self,
+        awaited: &ContainerResources,
+        before: &Value,
+        snapshot: &WorkloadSnapshot,
+    ) -> Option<Restoration> {
+        let (template, fields) = self.restore(before, &snapshot.workload["spec"]["template"]);
+        if fields.is_empty() {
+            return None;
+        }
+
         let restored = json!({"metadata": snapshot.workload["metadata"], "spec": {"template": template}});
-        let has_awaited = TemplateResources::of(&restored)?.values().gives_all(&awaited);
+        let has_awaited = TemplateResources::of(&restored)?.values().gives_all(awaited);
 
         let operation = json!({"op": "replace", "path": "/spec/template", "value": template});
         let write = AdoptionWrite::Workload(with_resource_version(snapshot.resource_version(), vec![operation]));

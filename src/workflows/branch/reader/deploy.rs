@@ -17,6 +17,7 @@ use crate::repository::committed::{Rendition, SourceQuery};
 use crate::repository::error::PlacementError;
 use crate::repository::images::OtherImage;
 use crate::repository::json;
+use crate::repository::live::LiveSource;
 use crate::workflows::branch::forecast::{Source, Watched};
 use crate::workflows::live_source::{live_source, with_owners};
 use crate::workflows::operated::cron_jobs_in;
@@ -41,6 +42,8 @@ pub(crate) struct TakenBack {
     pub of_merge: ContainerResources,
     /// The pod template before the deploy.
     pub live: Value,
+    /// The workload before the deploy.
+    pub source: LiveSource,
     /// Such as `origin/main`.
     pub deployed_branch: String,
 }
@@ -143,6 +146,7 @@ impl BranchReader {
             of_checkout: older.values,
             of_merge: newer.values,
             live: json::template(&query.live.workload).clone(),
+            source: query.live.clone(),
             deployed_branch: deployed.branch.name(),
         }))
     }

@@ -271,3 +271,74 @@ async fn a_value_that_admission_supplies_is_what_a_branch_replaces() {
     roll_out_branch(&shop, "").await.succeeds();
     assert_says(&shop.kapr("plan -n shop --from git -o markdown").await.succeeds(), &["1500Mi → 400Mi"]);
 }
+
+/// The branch removes the memory limit of 1Gi, so new pods get the default.
+#[rstest]
+#[case::below_the_heap(Some("256Mi"), false)]
+#[case::below_the_request(Some("100Mi"), false)]
+#[case::above_the_heap(Some("700Mi"), true)]
+#[case::none(None, true)]
+#[tokio::test(start_paused = true)]
+async fn a_removed_limit_is_judged_by_its_default(
+    #[values(Way::MergeWithPods, Way::MergeWithoutPods, Way::CronJob)] way: Way,
+    #[case] default: Option<&str>,
+    #[case] is_merged: bool,
+) {
+    let shop = lowering(way, Harm::Heap, "900Mi").await;
+    push_edit(&shop, "memory: 900Mi", "ephemeral-storage: 1Gi");
+    if let Some(default) = default {
+        let spec = json!({"limits": [{"type": "Container", "default": {"memory": default}}]});
+        let metadata = json!({"name": "defaults", "namespace": "shop"});
+        let range = json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": spec});
+        shop.sandbox.apply(range).await.unwrap();
+    }
+
+    let selection = if way == Way::MergeWithPods { "deployment/api" } else { BRANCH };
+    let (_, has_run) = deploy(&shop, &format!("{selection} -- merge"), &shop.read("web.yaml")).await;
+
+    assert_eq!(has_run, is_merged);
+}
+
+#[rstest]
+#[case::applied("kubectl apply -f web.yaml", "v2")]
+#[case::applied_by_a_script("./deploy.sh", "v2")]
+#[case::rolled_back("kubectl rollout undo deployment/web", "v1")]
+#[tokio::test(start_paused = true)]
+async fn an_undo_from_a_stale_checkout_keeps_the_release(#[case] command: &str, #[case] image: &str) {
+    let is_applied = !command.contains("rollout undo");
+    let shop = team().start().await;
+    let first = manifest(&shop, "web.yaml")["spec"]["template"]["spec"]["containers"][0]["image"].to_string();
+    push_edit(&shop, first.trim_matches('"'), "v1");
+    push_edit(&shop, "cpu: 100m", "cpu: 50m");
+    shop.git("branch undo");
+    push_edit(&shop, "image: v1", "image: v2");
+    shop.sandbox.apply_yaml(&shop.read("web.yaml")).await.unwrap();
+    shop.settle().await;
+
+    shop.git("switch undo");
+    shop.git("revert --no-edit HEAD");
+    shop.git("push origin HEAD");
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+    shop.kapr("adopt deployment/web --yes").await.succeeds();
+
+    let ended = if is_applied {
+        deploy(&shop, &format!("{BRANCH} -- {command}"), &shop.read("web.yaml")).await.0
+    } else {
+        let patch = json!({"spec": {"template": manifest(&shop, "web.yaml")["spec"]["template"]}});
+        let sandbox = shop.sandbox.clone();
+        let mut launch = shop.launch();
+        launch.program = Some(Arc::new(move || {
+            let (sandbox, patch) = (sandbox.clone(), patch.to_string());
+            let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+            Box::pin(async move {
+                sandbox.request("PATCH", path, "application/merge-patch+json", patch.into()).await.is_ok()
+            })
+        }));
+        launch.spawn(&format!("adopt --yes {BRANCH} -- {command}")).end().await
+    };
+    ended.exits_with(8);
+    shop.settle().await;
+
+    let container = &shop.get("deployments", "web")["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!((&container["image"], &container["resources"]["requests"]["cpu"]), (&json!(image), &json!("100m")));
+}
