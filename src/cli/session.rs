@@ -21,6 +21,7 @@ use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
+use crate::cluster::failure_log::FailureLog;
 use crate::cluster::resources::workloads;
 use crate::core::base::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
@@ -37,6 +38,7 @@ use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::metrics::PrometheusClients;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::format::document::Document;
+use crate::render::format::json::FailureSource;
 use crate::render::prompt::Prompt;
 use crate::render::rollout::caveats::Detail;
 use crate::render::rollout::checks;
@@ -385,7 +387,7 @@ impl Session {
             watching: false,
             is_wide: self.is_wide(),
             flags: self.connection_flags.clone(),
-            failures: self.connection.failures().clone(),
+            failures: failure_source(self.connection.failures().clone()),
         }
     }
 }
@@ -438,6 +440,10 @@ impl Clock for ServerClock {
         let skew = self.connection.clock_skew().filter(|skew| skew.abs() >= SKEW_PRECISION);
         CorrectedClock { local: Arc::clone(&self.local), correction: skew.unwrap_or_default() }.now()
     }
+}
+
+fn failure_source(log: FailureLog) -> FailureSource {
+    FailureSource::new(move || log.failures())
 }
 
 /// The flags for a suggestion that concerns any of these clusters. With several, the context is a placeholder.

@@ -29,6 +29,7 @@ pub mod discovery;
 pub mod errors;
 pub(crate) mod events;
 pub(crate) mod eviction;
+pub(crate) mod failure_log;
 pub(crate) mod gitops;
 pub(crate) mod kube_cluster;
 pub(crate) mod persist;

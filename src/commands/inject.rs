@@ -16,7 +16,7 @@ use crate::core::model::suggestion::{Suggestion, hint, shell};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::record::run::policy::PolicyPatch;
-use crate::core::record::standing::{Standing, unseen_raises};
+use crate::core::record::standing::{WorkloadFacts, unseen_raises};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::render::term::diagnostic::Diagnostic;
@@ -184,7 +184,7 @@ async fn standing_values(
             present.warn([format!("the manifest keeps {}, which no run has seen", format_values(&raises))]);
             let template = live.template.settings().chain(raises.settings()).collect();
             let released = WorkloadView { template, ..live.clone() };
-            present.standing = Standing::of(&present.record, Some(&released), present.pods.iter());
+            present.standing = WorkloadFacts::of(&released, &present.pods, &present.record).into_standing();
         }
     }
     let Ok((recommendation, run)) = present.recommendation() else {

@@ -273,7 +273,7 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
         write_stderr_verbatim(&error.render(stderr_columns(), &flags));
         if streams_events {
             let mut event = error.event(environment::current().now());
-            add_failures(&mut event, &Scope::current().failures);
+            add_failures(&mut event, &Scope::current().failures.failures());
             let _ = print(&format!("{event}\n"));
         }
         error.exit()

@@ -7,10 +7,11 @@ use crate::core::model::resources::{Setting, format_values};
 use crate::core::model::suggestion::{Hint, Suggestion, command, hint};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::hazards::{Evidence, Hazard};
-use crate::core::record::journal::{Run, RunTask};
+use crate::core::record::journal::{Record, Run, RunTask};
 use crate::core::record::standing::timeline::Author;
 use crate::core::rollout::control::{ControlAction, ControlError, lowered_by_rollback, resized_pods};
 use crate::core::rollout::fleet::approval::Incomplete;
+use crate::core::rollout::undo::to_run::Destination;
 use crate::core::rollout::undo::{Obstacle, TemplateFate, Undo};
 use crate::render::command_label::command_label;
 use crate::render::decreases;
@@ -132,7 +133,7 @@ fn changes_after_raises(action: ControlAction, run: &Run, hazards: &[Hazard]) ->
 pub(crate) fn prompt(
     action: ControlAction,
     run: &Run,
-    workload: &WorkloadRef,
+    (workload, record): (&WorkloadRef, &Record),
     template: Option<TemplateFate>,
     hazards: &[Hazard],
     context: Option<&str>,
@@ -144,7 +145,7 @@ pub(crate) fn prompt(
         _ => format!("{} ({resized} already started)", run.started.eligible),
     };
     let subject = match &run.started.task {
-        RunTask::Undo { to_run: Some(number), .. } => format!("to {}", values_of_run(*number)),
+        RunTask::Undo { to_run: Some(number), .. } => format!("to {}", values_at(Destination::of(*number, record))),
         RunTask::Undo { of_run: Some(number), .. } => format!("run {number}"),
         RunTask::Undo { of_run: None, .. } => "the decrease by a deploy".to_owned(),
         RunTask::Rollout | RunTask::Adoption { .. } => {
@@ -167,12 +168,19 @@ pub(crate) fn prompt(
         .approving(approval)
 }
 
-fn values_of_run(number: u32) -> String {
-    if number == 0 {
-        "the values from before the first recorded run".to_owned()
-    } else {
-        format!("the values from after run {number}")
+fn values_at(destination: Destination) -> String {
+    match destination {
+        Destination::After(run) => format!("the values from after run {run}"),
+        Destination::Before(1) => "the values from before the first recorded run".to_owned(),
+        Destination::Before(run) => format!("the values from before run {run}"),
     }
+}
+
+/// A command with `--yes` shows no prompt, so this is a warning.
+pub(crate) fn dropped_runs_warning(destination: Destination) -> Option<String> {
+    matches!(destination, Destination::Before(2..)).then(|| {
+        format!("the record no longer has the first runs, so --to-run 0 returns to {}", values_at(destination))
+    })
 }
 
 /// The first step after `step` that adds pods: `step 2 of 4 (25%): 3 of 11 pods`.
@@ -262,7 +270,9 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
             let recorded = recorded.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             (format!("the record of {workload} has no run {run}; its runs are {recorded}"), history())
         }
-        ControlError::AlreadyAt { run } => (format!("{workload} already has {}", values_of_run(*run)), history()),
+        ControlError::AlreadyAt(destination) => {
+            (format!("{workload} already has {}", values_at(*destination)), history())
+        }
         ControlError::NotSettled { run, has_policy: false } => (
             format!("run {run} of {workload} is not finished"),
             vec![hint!["to end it first: ", command("rollback", workload)]],
@@ -331,7 +341,12 @@ mod tests {
 
     /// The prompt without its title.
     fn effect(action: ControlAction, run: &Run) -> String {
-        prompt(action, run, &workload().reference, None, &[], None).to_string().split_once("; ").unwrap().1.to_owned()
+        prompt(action, run, (&workload().reference, &Record::default()), None, &[], None)
+            .to_string()
+            .split_once("; ")
+            .unwrap()
+            .1
+            .to_owned()
     }
 
     #[rstest]

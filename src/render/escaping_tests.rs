@@ -15,7 +15,6 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::text;
 use super::{Streams, plan, reporter};
 use crate::core::analysis::caveat::Remark;
-use crate::core::model::failed_requests::FailureLog;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize_errors::ResizePatchResult;
 use crate::core::preflight::DryRunResult;
@@ -30,6 +29,7 @@ use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::wait_reason::WaitReason;
 use crate::core::status::history::history_entries;
 use crate::core::testing;
+use crate::render::format::json::FailureSource;
 
 /// Escape sequences that the live view never uses, and control characters that no output uses.
 const FORBIDDEN: &[&str] =
@@ -199,13 +199,13 @@ fn poison_event(event: &mut Event, payload: &str) {
         }
         Event::Notice { message, .. } => *message = payload.into(),
         Event::Result(result) => {
-            poison_conclusion(&mut result.conclusion, payload);
-            result.workload.name = payload.into();
-            result.workload.namespace = payload.into();
-            for pod in &mut result.pods {
+            poison_conclusion(&mut result.end.conclusion, payload);
+            result.end.workload.name = payload.into();
+            result.end.workload.namespace = payload.into();
+            for pod in &mut result.end.pods {
                 (pod.name, pod.message) = (payload.into(), payload.into());
             }
-            result.new_pod_values = std::mem::take(&mut result.new_pod_values)
+            result.end.new_pod_values = std::mem::take(&mut result.end.new_pod_values)
                 .into_values()
                 .map(|resources| (payload.to_owned(), resources))
                 .collect();
@@ -250,7 +250,7 @@ fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
 fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
     let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
     let streams = Streams {
-        failures: FailureLog::default(),
+        failures: FailureSource::default(),
         stdout_columns: usize::MAX,
         said: crate::render::term::diagnostic::Said::default(),
         stdout: Box::new(stdout.clone()),

@@ -20,7 +20,7 @@ use crate::core::record::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, IneligiblePod, PodEvent, Started};
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::core::rollout::run_result::{PodResult, RunResult};
+use crate::core::rollout::run_result::{PodResult, RunEnd, RunResult};
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
 /// Builds a sequence of timestamped events.
@@ -178,7 +178,7 @@ impl EventScript {
             baseline: Arc::new(template()),
         });
         let pods = pods.collect();
-        self.emit(Event::Result(Box::new(RunResult {
+        let end = RunEnd {
             conclusion,
             outcome,
             workload: workload(),
@@ -192,15 +192,11 @@ impl EventScript {
             check_scope: crate::core::record::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
-            remaining_edit: None,
-            check_time: None,
-            other_decreases: Vec::new(),
             still_unwell: Vec::new(),
             unready_before_rollback: Vec::new(),
             is_overtaken: false,
             template_restored: false,
             restored_persistence: ContainerResources::new(),
-            final_check: None,
             contradiction: None,
             is_in_template: false,
             has_several_containers: false,
@@ -210,8 +206,9 @@ impl EventScript {
             is_rolling_back: false,
             preempted: Vec::new(),
             owner: None,
-            next: next.iter().map(|line| suggestion(line)).collect(),
-        })));
+        };
+        let next = next.iter().map(|line| suggestion(line)).collect();
+        self.emit(Event::Result(Box::new(RunResult { next, ..RunResult::of_stopped(end, &StopReason::TimedOut) })));
     }
 }
 

@@ -55,8 +55,8 @@ use self::term::diagnostic::Said;
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
-use crate::core::model::failed_requests::FailureLog;
 use crate::core::rollout::event::Event;
+use crate::render::format::json::FailureSource;
 
 /// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
 pub trait Reporter<E = Event>: Send {
@@ -91,7 +91,7 @@ pub struct Streams {
     pub is_wide: bool,
     /// The flags that suggested commands repeat.
     pub flags: ConnectionFlags,
-    pub failures: FailureLog,
+    pub failures: FailureSource,
 }
 
 /// The reporter of a run.
@@ -117,7 +117,7 @@ fn select_reporter<E, V, P, J, S>(
     streams: Streams,
     view: V,
     plain: impl FnOnce(Sink, ConnectionFlags) -> P,
-    json: impl Fn(Sink, FailureLog) -> J,
+    json: impl Fn(Sink, FailureSource) -> J,
     summary: impl FnOnce(Sink) -> S,
 ) -> Box<dyn Reporter<E>>
 where
@@ -190,7 +190,7 @@ mod tests {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(
             script,
-            &mut Json::new(Sink::new(Box::new(buffer.clone())), FailureLog::default()),
+            &mut Json::new(Sink::new(Box::new(buffer.clone())), FailureSource::default()),
         );
         for line in buffer.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
@@ -265,7 +265,7 @@ mod tests {
         let mode =
             Mode { progress: Progress::Plain, output: OutputFlag::Text, color_stdout: false, color_stderr: false };
         let streams = Streams {
-            failures: FailureLog::default(),
+            failures: FailureSource::default(),
             stdout_columns: usize::MAX,
             said: Said::default(),
             stdout: Box::new(stdout.clone()),
@@ -286,7 +286,7 @@ mod tests {
         let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
         let mode = Mode { progress: Progress::Quiet, output: OutputFlag::Json, ..mode };
         let streams = Streams {
-            failures: FailureLog::default(),
+            failures: FailureSource::default(),
             stdout_columns: usize::MAX,
             said: Said::default(),
             stdout: Box::new(stdout.clone()),
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn no_notice_follows_the_json_result() {
         let buffer = SharedBuffer::default();
-        let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())), FailureLog::default());
+        let mut reporter = Json::new(Sink::new(Box::new(buffer.clone())), FailureSource::default());
         let notice = Event::Notice { level: crate::core::base::level::Level::Info, message: "stopping".into() };
         let mut script = event_fixtures::rolled_back();
         script.emit(notice.clone());

@@ -14,7 +14,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::rollout::adopt::options::AdoptOptions;
-use crate::core::rollout::final_check::Live;
+use crate::core::rollout::final_check::starting_pod;
 use crate::engine::adopt::preflight::{AdoptionCheck, Selected};
 use crate::engine::preflight::PreflightFailure;
 use crate::workflows::credentials::CredentialGuard;
@@ -68,7 +68,7 @@ impl AdoptionPreflight {
         let mut has_said_so = false;
         while Instant::now() < deadline {
             let pods = live.cluster.pods(&workload).await?.pods;
-            let Some(pod) = Live::of(&workload, pods.iter(), live.clock.now()).starting_pod() else { break };
+            let Some(pod) = starting_pod(&workload, &pods, live.clock.now()) else { break };
             if !std::mem::replace(&mut has_said_so, true) {
                 let limit = humantime::format_duration(patience);
                 inform(&[format!("{}: waiting up to {limit} for pod {} to start", reference.label(true), pod.name)]);

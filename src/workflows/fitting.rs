@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::{self, Delivery, FitError, FitInputs, with_injected};
 use crate::core::record::journal::{Record, Run};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::style::Line;
 use crate::source::LoadedRecommendation;
@@ -77,7 +77,7 @@ pub(crate) async fn fit_to_workload(
         Record::default()
     });
     let mut denied_cuts =
-        Standing::of(&record, Some(&workload), pods.iter()).timelines.denied_cuts(session.clock.now());
+        WorkloadFacts::of(&workload, &pods, &record).standing().timelines.denied_cuts(session.clock.now());
     // A run that is repeated or resumed was fitted before its own denial.
     let own = if is_for_recorded_run { record.run.as_ref() } else { record.active() };
     denied_cuts.retain(|(_, hold)| own.is_none_or(|run| run.started.run != hold.run.number));

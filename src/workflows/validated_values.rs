@@ -17,7 +17,7 @@ use crate::core::record::current::current_values;
 use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{Record, RunSummary};
 use crate::core::record::persist::drop_injected;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::undo::Undo;
 use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult, ErrorKind};
@@ -55,12 +55,11 @@ impl WorkloadState {
                 Err(error) => pods_error = Some(error),
             }
         }
-        let standing = Standing::of(&record, workload.as_ref(), pods.iter());
+        let facts = workload.as_ref().map(|live| WorkloadFacts::of(live, &pods, &record));
+        let undo = facts.as_ref().map(|facts| Undo::of(facts, session.clock.now()));
+        let standing = facts.map_or_else(|| Standing::of_record_alone(&record), WorkloadFacts::into_standing);
         let standing = if is_named { standing.revived(&record) } else { standing };
         let unhealthy = recheck::since_validation(&record, pods.iter(), session.clock.now());
-        let undo = workload
-            .as_ref()
-            .map(|live| Undo::of(record.run.as_ref(), &standing, live, pods.iter(), session.clock.now()));
         Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, undo, unhealthy })
     }
 

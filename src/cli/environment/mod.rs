@@ -28,7 +28,7 @@ use super::environment;
 use crate::clock::Clock;
 use crate::cluster::client::environment as client;
 use crate::cluster::client::environment::Transport;
-use crate::core::model::failed_requests::FailureLog;
+use crate::cluster::failure_log::FailureLog;
 use crate::core::preflight::request::Repetition;
 pub use crate::engine::ProcessIdentity;
 use crate::engine::query_permits;

@@ -29,7 +29,7 @@ pub(crate) fn document<'a, D: Into<Document<'a>>>(
 
 pub(crate) fn with_failures<'a>(value: impl Into<Document<'a>>) -> Document<'a> {
     let mut document = value.into();
-    add_failures(&mut document.fields, &Scope::current().failures);
+    add_failures(&mut document.fields, &Scope::current().failures.failures());
     document
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn write_stderr_verbatim(text: &str) {
 pub(crate) fn notice(message: &str) -> serde_json::Value {
     let mut line =
         serde_json::json!({"at": environment::current().now(), "kind": "Notice", "level": "info", "message": message});
-    add_failures(&mut line, &Scope::current().failures);
+    add_failures(&mut line, &Scope::current().failures.failures());
     line
 }
 

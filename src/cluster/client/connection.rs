@@ -20,7 +20,7 @@ use super::middleware::{ClientMode, FailureReporter, Hooks, Middleware, Rebuild}
 pub use super::options::{ConnectOptions, Impersonation};
 use super::{credentials, exec_plugin, identity, oidc, snapshot, transport};
 use crate::cluster::api_time::to_api;
-use crate::core::model::failed_requests::FailureLog;
+use crate::cluster::failure_log::FailureLog;
 use crate::core::model::recommendation::is_valid_name;
 
 const MAX_NAMESPACE_LEN: usize = 63;
@@ -127,6 +127,11 @@ impl Connection {
     /// before the first response.
     pub fn clock_skew(&self) -> Option<SignedDuration> {
         self.middleware.clock_skew()
+    }
+
+    /// The `Date` of the last response, plus the time since then.
+    pub(crate) fn server_time(&self) -> Option<jiff::Timestamp> {
+        jiff::Timestamp::now().checked_add(self.clock_skew()?).ok()
     }
 
     /// What the command could not read, through this connection or another.

@@ -29,6 +29,7 @@ use crate::core::model::suggestion::{command, hint};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::branch::comparison::{Findings, Lowering};
 use crate::core::record::run::policy::Policy;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::review::MAX_FIELDS;
 use crate::core::rollout::final_check::Live;
 use crate::core::rollout::outcome::Outcome;
@@ -219,8 +220,8 @@ impl Subject<'_> {
             return Ok(Verdict::default());
         }
 
-        let live = Live::of(&present.workload, present.pods.iter(), snapshot.clock.now());
-        let is_restarted = is_changed && live.is_replacing(&self.before.state.pods);
+        let facts = WorkloadFacts::of(&present.workload, &present.pods, &self.before.state.record);
+        let is_restarted = is_changed && Live::of(&facts, snapshot.clock.now()).is_replacing(&self.before.state.pods);
         let is_pending = !is_changed && self.is_changed_by_checkout() && self.expected.is_none();
 
         let has_failed = if is_changed {
@@ -358,12 +359,13 @@ impl Subject<'_> {
                 return Ok(true);
             }
 
-            let live = Live::of(&workload, pods.iter(), session.clock.now());
-            let Some(problem) = live.after_deploy(&record, &deployed, args.allow_unhealthy) else { break };
+            let facts = WorkloadFacts::of(&workload, &pods, &record);
+            let live = Live::of(&facts, session.clock.now());
+            let Some(problem) = live.after_deploy(&deployed, args.allow_unhealthy) else { break };
             // Old trouble must not fail a pipeline for the other workloads.
             let is_old = !has_new_values && args.selection.names().is_empty();
             let has_time = Instant::now() < deadline && self.shutdown.reason().is_none();
-            if is_old || !has_time || !live.may_recover(&before.live, &record, &deployed, args.allow_unhealthy) {
+            if is_old || !has_time || !live.may_recover(&before.live, &deployed, args.allow_unhealthy) {
                 self.report(&problem);
                 return Ok(!is_old);
             }

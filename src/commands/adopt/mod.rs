@@ -407,7 +407,7 @@ async fn adopt(
     };
     let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };
     let result = execute_request(session, request, &ConsentDecision::Yes, environment).await;
-    let outcome = result.map(|result| result.outcome);
+    let outcome = result.map(|result| result.end.outcome);
     // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = outcome.as_ref().is_ok_and(Outcome::is_success);
     deploy_gate.resolve(is_done);

@@ -20,7 +20,7 @@ use crate::core::model::suggestion::{command, hint};
 use crate::core::model::symptom::Symptom;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::{Entry, Record};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::command_outcome::CommandOutcome;
 use crate::core::status::followup::acceptance::acceptable;
 use crate::error::{CommandError, CommandResult};
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: &AllowArgs, session: &Session) -> CommandResult<Co
 
     let request = Request { workload: &reference, prefix, symptoms: &symptoms };
     let appending = session.append_entry(&workload, |record| {
-        let standing = Standing::of(record, Some(&workload), pods.iter());
+        let standing = WorkloadFacts::of(&workload, &pods, record).into_standing();
         request.decide(record, &standing, session.clock.now()).map(Some)
     });
     if let Some(allowance) = appending.await? {

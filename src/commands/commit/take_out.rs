@@ -17,7 +17,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
 use crate::core::record::standing::timeline::Rejection;
-use crate::core::record::standing::{ProposalVerdict, Standing};
+use crate::core::record::standing::{ProposalVerdict, Standing, WorkloadFacts};
 use crate::core::review::proposal::Proposal;
 use crate::core::review::{Action, Gate, Review};
 use crate::core::rollout::undo::Undo;
@@ -259,7 +259,7 @@ impl Chooser<'_> {
             let running = Running::of(live, &present.pods, record, &present.standing);
             Box::pin(self.reader.find_lost_increases(&present.reference, &running, &mut source)).await?;
         }
-        let review = Review::of(&source.values, live, &present.pods, record);
+        let review = Review::of(&source.values, &WorkloadFacts::of(live, &present.pods, record));
         let dropped = self.blocked.workloads.get(&present.reference).map(|blocker| Action::TakeOut {
             values: blocker.droppable.values.clone(),
             reasons: vec![blocker.reason.clone()],

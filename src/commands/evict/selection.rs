@@ -23,7 +23,7 @@ use crate::core::model::suggestion::{Hint, Suggestion, command};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::hazards::{self, Wanted, Write, WritePath};
 use crate::core::record::lease::LeaseHolder;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::engine::eviction::SurgePlan;
 use crate::engine::hazards::Subject;
 use crate::error::{CommandError, CommandResult};
@@ -348,7 +348,8 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
 /// The replacements of resized pods get the template's values, which may be lower.
 async fn hazard_warnings(session: &Session, subject: Subject<'_>) -> Vec<Hint> {
     let Subject { workload, pods, record, .. } = subject;
-    let values = Standing::of(record, Some(workload), pods.iter()).pod_only.replacements(&ContainerResources::new());
+    let values =
+        WorkloadFacts::of(workload, pods, record).into_standing().pod_only.replacements(&ContainerResources::new());
     let on_pods = pods.iter().map(|pod| pod.desired_of(values.keys())).collect::<Vec<_>>();
 
     let found =

@@ -95,7 +95,7 @@ async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandRe
             gone_reason = Some(status.gone.clone().unwrap_or_else(|| "the record is gone".to_owned()));
             return ControlFlow::Break(());
         };
-        for (at, event) in watcher.events_since_last(&watched, run, inspection, now) {
+        for (at, event) in watcher.events_since_last(&watched, run, inspection, status.result.as_ref(), now) {
             screen.event(at, &event);
         }
         if watcher.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

@@ -9,7 +9,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::refusals::stale_template_error;
 use crate::core::record::journal::{Record, RunStarted, Stage};
 use crate::core::record::lease::{LeaseHolder, operator_of};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]
@@ -107,7 +107,7 @@ pub(crate) fn warnings(
             .into(),
         );
     }
-    let standing = Standing::of(record, Some(workload), pods.iter());
+    let standing = WorkloadFacts::of(workload, pods, record).into_standing();
     let by_hand = standing.unvalidated(&standing.pod_only.by_hand);
     // The values of a rolled-back run are meant to go.
     let is_wanted = |value: &Setting| {

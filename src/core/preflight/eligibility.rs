@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::base::did_you_mean::nearest;
+use crate::core::model::pod::crash_loop::is_crash_looping;
 use crate::core::model::pod::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use crate::core::model::pod::pod_health;
 use crate::core::model::pod::pod_level;
@@ -260,7 +261,7 @@ fn container_change<'a>(
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
     let addresses_oom_loop = addresses_oom_loop(view, target);
-    let may_be_down = addresses_oom_loop || (may_be_unwell && pod_health::is_crash_looping(view));
+    let may_be_down = addresses_oom_loop || (may_be_unwell && is_crash_looping(view));
     if let Some(state) = not_running_state.filter(|_| !may_be_down) {
         return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
     }

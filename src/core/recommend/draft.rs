@@ -28,7 +28,7 @@ use crate::core::preflight::oom_raise::limit_after_kill;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
 use crate::core::record::evidence::last_kill::LastKill;
 use crate::core::record::journal::{Record, RunSummary};
-use crate::core::record::standing::{Standing, is_on_pod};
+use crate::core::record::standing::{WorkloadFacts, is_on_pod};
 use crate::core::rollout::fleet::RequestsDelta;
 
 pub(super) type Summaries = BTreeMap<String, UsageSummary>;
@@ -221,7 +221,7 @@ impl Candidate {
         let context = Context { span, unused_reason: self.unused_reason(summaries), ..Context::default() };
         let Some(workload) = self.workload() else { return context };
 
-        let timelines = Standing::of(constraints.record, Some(workload), self.pods.iter()).timelines;
+        let timelines = WorkloadFacts::of(workload, &self.pods, constraints.record).into_standing().timelines;
         let past = Past { runs: &constraints.record.all_runs(), template: &workload.template };
         Context {
             denied: suspected_amounts(constraints.record.compacted.denied.values(), past),
@@ -441,7 +441,7 @@ impl Candidate {
         if record.active().is_some() {
             return ContainerResources::new();
         }
-        let validated = Standing::of(record, Some(workload), self.pods.iter()).values_with(None);
+        let validated = WorkloadFacts::of(workload, &self.pods, record).standing().values_with(None);
         let is_on_a_pod = |setting: &Setting| self.pods.iter().any(|pod| is_on_pod(pod, setting));
         let is_unadopted = |setting: &Setting| {
             self.template.contains_key(&setting.slot.container) && !self.template.gives(setting) && is_on_a_pod(setting)

@@ -7,7 +7,7 @@ use crate::core::model::resources::{ContainerResources, Slot};
 use crate::core::model::workload::{WorkloadKind, WorkloadView};
 use crate::core::preflight::branch::values::BranchValues;
 use crate::core::record::journal::Record;
-use crate::core::record::standing::{Direction, lowered};
+use crate::core::record::standing::{Direction, WorkloadFacts, lowered};
 
 /// What taking a workload out of its branch means.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -106,7 +106,9 @@ pub(crate) fn untestable_cuts(
     let head = template.settings().chain(values.settings()).collect();
     let branch = BranchValues { base: template.clone(), deployed: template.clone(), head, ..BranchValues::default() };
     let mut cuts = ContainerResources::new();
-    for untested in Review::of(&branch, workload, pods, record).into_iter().flat_map(|review| review.untested) {
+    for untested in
+        Review::of(&branch, &WorkloadFacts::of(workload, pods, record)).into_iter().flat_map(|review| review.untested)
+    {
         if let Untested::NoPods(some) | Untested::NotInPlace { values: some, .. } = untested {
             lowered(&some, [template]).settings().filter(|cut| values.has(cut)).for_each(|cut| cuts.set(cut));
         }

@@ -45,7 +45,6 @@ use self::facts::{BranchFacts, exclude_not_in_place, not_on_branch};
 pub(crate) use self::gate::{Action, Gate, MAX_FIELDS, Passage};
 pub(crate) use self::own_runs::{OwnRuns, Undo, may_await_merge};
 pub(crate) use self::retraction::Retraction;
-use super::model::pod::PodView;
 use super::model::resources::new_pods::NewPods;
 use super::model::resources::{ContainerResources, Resources, Setting, Slot, contains_values};
 use super::model::workload::WorkloadView;
@@ -58,8 +57,7 @@ use crate::core::preflight::branch::resource_change::ResourceChange;
 use crate::core::preflight::branch::values::{BranchValues, OtherChange, defaulted};
 use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck::UnhealthyPod;
-use crate::core::record::journal::Record;
-use crate::core::record::standing::{Standing, lowered};
+use crate::core::record::standing::{WorkloadFacts, lowered};
 use crate::core::status::report::RequestsChange;
 
 /// The decision on one object, with its evidence. Commands ask the [`Gate`] what follows from it.
@@ -241,18 +239,14 @@ impl Review {
         })
     }
 
-    /// `None` if the merge does not concern the workload. `pods` may include pods of other workloads.
-    pub(crate) fn of(
-        written: &BranchValues,
-        workload: &WorkloadView,
-        pods: &[PodView],
-        record: &Record,
-    ) -> Option<Self> {
-        let standing = Standing::of(record, Some(workload), pods.iter());
+    /// `None` if the merge does not concern the workload.
+    pub(crate) fn of(written: &BranchValues, live: &WorkloadFacts<'_>) -> Option<Self> {
+        let (workload, record, standing) = (live.workload, live.record, live.standing());
+        let pods = &live.pods.iter().copied().cloned().collect::<Vec<_>>();
         let branch = &written.defaulted();
         let other_changes = other_changes(written, &workload.template);
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
-        let facts = BranchFacts::new(branch, workload, pods, record, &standing);
+        let facts = BranchFacts::new(branch, workload, pods, record, standing);
         if !written.has_changes() {
             let refusal = facts.empty_undo().map(|objection| Self::new(Decision::Refused(objection)));
             return refusal.or_else(|| Self::of_other_changes(branch));

@@ -8,7 +8,9 @@ use rstest::rstest;
 use super::*;
 use crate::core::analysis::caveat::{Gap, GapReason, OptionalCheck};
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::revision::Revision;
+use crate::core::record::journal::Record;
 use crate::core::record::journal::{Append, CompactedHistory, Entry, GIT_ORIGIN, RunStarted, SCHEMA, SelectedPod};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -97,7 +99,11 @@ fn review(branch: &BranchValues, template: &str, runs: &[&str]) -> Review {
     let workload =
         WorkloadView { template: whole(template), pod_owners: ["owner".to_owned()].into(), ..testing::workload("") };
     let pod = testing::pod(&[("app", "requests.cpu=100m,requests.memory=32Mi,limits.memory=128Mi")]);
-    Review::of(branch, &workload, &[PodView { owner_uid: Some("owner".into()), ..pod }], &record(runs)).unwrap()
+    Review::of(
+        branch,
+        &WorkloadFacts::of(&workload, &[PodView { owner_uid: Some("owner".into()), ..pod }], &record(runs)),
+    )
+    .unwrap()
 }
 
 impl Review {
@@ -176,7 +182,10 @@ fn other_changes_of_the_workload_do_not_make_a_branch_stale() {
 
 #[test]
 fn a_workload_that_the_merge_leaves_alone_has_no_decision() {
-    assert_eq!(Review::of(&branch(""), &testing::workload(""), &[], &record(&["validated cpu=50m"])), None);
+    assert_eq!(
+        Review::of(&branch(""), &WorkloadFacts::without_pods(&testing::workload(""), &record(&["validated cpu=50m"]))),
+        None
+    );
 }
 
 #[test]

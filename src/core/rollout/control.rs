@@ -11,6 +11,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::lowered;
 use crate::core::record::standing::timeline::{EarlyDeploy, ReplacedEdits, ValueTimelines};
 use crate::core::rollout::undo::Obstacle;
+use crate::core::rollout::undo::to_run::Destination;
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,9 +64,7 @@ pub enum ControlError {
         recorded: Vec<u32>,
     },
     /// The workload has the values of `--to-run`.
-    AlreadyAt {
-        run: u32,
-    },
+    AlreadyAt(Destination),
     /// This run is unfinished, or an admission policy would bring values back, so `--to-run` must wait.
     NotSettled {
         run: u32,

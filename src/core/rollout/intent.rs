@@ -12,7 +12,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::first_entries;
 use crate::core::record::journal::{Entry, Override, Record, RunStarted, Takeover};
-use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::run_result::RunEnd;
 
 #[derive(Clone, Debug)]
 pub(crate) enum RunIntent {
@@ -84,26 +84,24 @@ impl RunIntent {
         }
     }
 
-    /// Corrects a result that is less than was requested, as of a `rollout` that resumed a `run` with another goal.
-    /// Returns a warning if it did.
-    pub(crate) fn apply_to(&self, result: &mut RunResult, run: &RunStarted) -> Option<String> {
+    /// The outcome and a warning if the `end` is less than was requested, as for a `rollout` that has resumed a `run` with
+    /// another goal.
+    pub(crate) fn shortfall(&self, end: &RunEnd, check: &FinalCheck, run: &RunStarted) -> Option<(Outcome, String)> {
         if let Self::Control(intent) = self
-            && result.outcome == Outcome::Done(Goal::Undone)
-            && let Some(warning) = intent.unremovable_warning()
+            && end.outcome == Outcome::Done(Goal::Undone)
         {
-            result.outcome = Outcome::Partial(Goal::Undone);
-            return Some(warning);
+            return Some((Outcome::Partial(Goal::Undone), intent.unremovable_warning()?));
         }
 
         let Self::Start(start) = self else { return None };
-        let (Outcome::Done(goal) | Outcome::Partial(goal)) = result.outcome else { return None };
+        let (Outcome::Done(goal) | Outcome::Partial(goal)) = end.outcome else { return None };
         let lacks_persistence = !start.policy.persist.is_none() && start.policy.persist != run.policy.persist;
-        let lacks_pods = match result.final_check {
-            Some(FinalCheck::Read { pods, with_values, .. }) => {
+        let lacks_pods = match *check {
+            FinalCheck::Read { pods, with_values, .. } => {
                 let covered = |run: &RunStarted| run.policy.steps.shares().last().map(|share| share.of(pods));
                 covered(start) > covered(run).max(Some(with_values))
             }
-            Some(FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone) | None => false,
+            FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone => false,
         };
         let (outcome, found) = match goal {
             Goal::Undone => (Outcome::Failed, "was being rolled back, so the values were not rolled out"),
@@ -112,8 +110,7 @@ impl RunIntent {
             Goal::Validated if lacks_pods => (Outcome::Partial(goal), "was started with --steps that cover fewer pods"),
             Goal::Validated | Goal::Persisted => return None,
         };
-        result.outcome = outcome;
-        Some(format!("run {} {found}; run the command again to start a new run", run.run))
+        Some((outcome, format!("run {} {found}; run the command again to start a new run", run.run)))
     }
 }
 

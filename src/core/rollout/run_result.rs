@@ -1,5 +1,6 @@
 //! The result of a run, which is its last event.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -18,11 +19,45 @@ use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::outcome::Outcome;
 use crate::core::rollout::undo::Decrease;
 
-/// The last event of a run, and the last line of `-o json`.
+/// The last event of a run, and the last line of `-o json`. `RunResult::of` in `core/status/next_step/` builds it.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RunResult {
+    /// With the outcome and the pods that the final check has confirmed.
+    #[serde(flatten)]
+    pub end: RunEnd,
+    /// The workload and its pods as they were read after the run had ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub final_check: Option<FinalCheck>,
+    /// The step of an undo that no command takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remaining_edit: Option<String>,
+    /// When the check among the next commands will be meaningful.
+    #[serde(skip)]
+    pub check_time: Option<String>,
+    /// After a requested rollback, the decreases that are still in effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_decreases: Vec<Decrease>,
+    /// The commands of the next step, its alternative, and the follow-up check.
+    pub next: Vec<Suggestion>,
+    /// Why the result is less than the command has asked for.
+    #[serde(skip)]
+    pub shortfall: Option<String>,
+}
+
+impl Deref for RunResult {
+    type Target = RunEnd;
+
+    fn deref(&self) -> &RunEnd {
+        &self.end
+    }
+}
+
+/// What the state machine knows when its run ends, or its process stops.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, most of them JSON fields")]
-pub struct RunResult {
+pub struct RunEnd {
     #[serde(flatten)]
     pub conclusion: Conclusion,
     /// Serialized as the process's exit code (docs/reference/exit-codes.md).
@@ -62,9 +97,6 @@ pub struct RunResult {
     /// Those during a rescue.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub oom_kills: Vec<OomKill>,
-    /// The workload and its pods as they were read after the run had ended.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub final_check: Option<FinalCheck>,
     /// The first problem of the final check that the run itself had not seen.
     #[serde(skip)]
     pub contradiction: Option<Problem>,
@@ -85,15 +117,6 @@ pub struct RunResult {
     /// The custom resource that controls the workload, as `Kind name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// The step of an undo that no command takes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub remaining_edit: Option<String>,
-    /// When the check among the next commands will be meaningful.
-    #[serde(skip)]
-    pub check_time: Option<String>,
-    /// After a requested rollback, the decreases that are still in effect.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub other_decreases: Vec<Decrease>,
     /// The pods that were unwell before the raise, and still are.
     #[serde(skip)]
     pub still_unwell: Vec<NamedPod>,
@@ -103,11 +126,9 @@ pub struct RunResult {
     /// Someone has raised a value in the template since the run was confirmed, so `resume` would refuse.
     #[serde(skip)]
     pub is_overtaken: bool,
-    /// The commands of the next step, its alternative, and the follow-up check.
-    pub next: Vec<Suggestion>,
 }
 
-impl RunResult {
+impl RunEnd {
     pub const fn exit_code(&self) -> u8 {
         self.outcome.exit().code()
     }

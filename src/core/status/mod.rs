@@ -23,7 +23,8 @@ use jiff::Timestamp;
 use crate::core::model::pod::current_usage::NoUsage;
 use crate::core::model::pod::has_older_template;
 use crate::core::preflight::error::PreflightError;
-use crate::core::status::next_step::{CurrentState, Next, NextStep, Observed};
+use crate::core::rollout::run_result::RunResult;
+use crate::core::status::next_step::{Aftermath, CurrentState, Next, NextStep, Observed};
 
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
@@ -66,6 +67,8 @@ pub struct Status {
     /// Shared, because a watch builds several snapshots per second from one record.
     pub record: Arc<Record>,
     pub inspection: Option<RunInspection>,
+    /// That of the last run, once it has ended.
+    pub result: Option<RunResult>,
     /// The (container, key) pairs to show, sorted: the recommendation's, and any that have drifted. The values
     /// themselves are in `PodStatus::drift`.
     pub values: Vec<(String, ResourceKey)>,
@@ -228,19 +231,18 @@ pub fn status(
     });
     let next = state.as_ref().map_or_default(|state| state.next_step(&remedy::RemedyFacts::default()));
     let remedy = state.as_ref().and_then(|state| state.remedy(&remedy::RemedyFacts::default()));
-    let (standing, final_check, troubles) = match state {
-        Some(state) => (state.standing, state.check, state.troubles),
-        None => (Standing::of(&record, None, [].iter()), FinalCheck::WorkloadGone, Vec::new()),
-    };
+    let final_check = state.as_ref().map_or(FinalCheck::WorkloadGone, |state| state.check.clone());
 
-    let inspection = run.map(|run| {
-        let mut inspection = inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since);
-        if let Some(result) = &mut inspection.result {
-            result.apply_final_check(final_check.clone(), run.started.policy.allow_unhealthy);
-            result.apply_next(&next, run, &standing);
-        }
-        inspection
+    let inspection = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
+    let end = inspection.as_ref().and_then(|inspection| inspection.end.clone());
+    let result = end.zip(run).map(|(end, run)| {
+        let aftermath =
+            Aftermath { check: final_check.clone(), state: state.as_ref(), next: next.clone(), helm_upgrade: None };
+        RunResult::of(end, run, aftermath, None)
     });
+
+    let (standing, troubles) = state
+        .map_or_else(|| (Standing::of_record_alone(&record), Vec::new()), |state| (state.standing, state.troubles));
     let (template, gone) = match observation.workload {
         ObservedWorkload::Present(view) => (view.template.clone(), None),
         ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
@@ -274,6 +276,7 @@ pub fn status(
         no_usage: None,
         record,
         inspection,
+        result,
         values: keys,
         pods,
         new_pod_values,
@@ -290,7 +293,7 @@ fn pod_statuses(
     let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), keys, sources);
     let mut pods = observation.pods.values().map(status_of).collect::<Vec<_>>();
     // Deleted pods are listed only while their run is unfinished.
-    if let Some(inspection) = inspection.filter(|inspection| inspection.result.is_none()) {
+    if let Some(inspection) = inspection.filter(|inspection| inspection.end.is_none()) {
         let deleted = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
         pods.extend(deleted.map(|(uid, event)| gone_pod(uid, event, keys.len())));
     }

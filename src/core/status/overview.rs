@@ -13,7 +13,7 @@ use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Re
 use crate::core::model::workload::progress::JobState;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 
 /// To rank unused requests, a core counts as 4Gi, as on a general-purpose machine.
 const BYTES_PER_MILLICORE: u64 = (4 << 30) / 1000;
@@ -253,7 +253,7 @@ fn resized_by_hand(workload: &WorkloadView, pods: &[PodView], record: &Record) -
     if !pods.iter().any(|pod| pod.is_resized_by_hand) {
         return ContainerResources::new();
     }
-    let standing = Standing::of(record, Some(workload), pods.iter());
+    let standing = WorkloadFacts::of(workload, pods, record).into_standing();
     standing.unvalidated(&standing.pod_only.by_hand)
 }
 

@@ -15,6 +15,7 @@ use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::{Event, PodEvent, Started};
 use crate::core::rollout::machine::inspection::RunInspection;
 use crate::core::rollout::machine::pods::selection::share;
+use crate::core::rollout::run_result::RunResult;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
@@ -51,6 +52,7 @@ impl RunWatcher {
         watched: &WatchedWorkload,
         run: &Run,
         inspection: &RunInspection,
+        result: Option<&RunResult>,
         now: Timestamp,
     ) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
@@ -83,7 +85,7 @@ impl RunWatcher {
             self.waiting.clone_from(&waiting);
             events.push((now, Event::Waiting { on: waiting }));
         }
-        if let Some(result) = &inspection.result
+        if let Some(result) = result
             && !self.ended
         {
             self.ended = true;
@@ -224,7 +226,7 @@ mod tests {
     use crate::core::record::run::pause::ResizeEffect;
     use crate::core::record::run::policy::Policy;
     use crate::core::rollout::outcome::{Goal, Outcome};
-    use crate::core::rollout::run_result::RunResult;
+    use crate::core::rollout::run_result::RunEnd;
     use crate::core::testing;
 
     fn at(second: i64) -> Timestamp {
@@ -313,13 +315,15 @@ mod tests {
             since: BTreeMap::new(),
             ready_since: BTreeMap::new(),
             waiting: None,
-            result: None,
+            end: None,
         }
     }
 
     /// The events as text, each with its second and its step or pod.
     fn reported(watcher: &mut RunWatcher, record: &Record, inspection: &RunInspection, now: i64) -> Vec<String> {
-        let events = watcher.events_since_last(&watched(), record.run.as_ref().unwrap(), inspection, at(now));
+        let result = inspection.end.clone().map(|end| RunResult::of_stopped(end, &StopReason::TimedOut));
+        let events =
+            watcher.events_since_last(&watched(), record.run.as_ref().unwrap(), inspection, result.as_ref(), at(now));
         let describe = |(at, event): (Timestamp, Event)| {
             let what = match event {
                 Event::Started(started) => format!("run {} by {}", started.run, started.operator),
@@ -361,7 +365,7 @@ mod tests {
         let ending = RunOutcome::ValidatedWithoutPersistence;
         let ended = Entry::Ended { ending: ending.clone(), not_restored: Vec::new(), preempted: Vec::new() };
         let record = write(record, 10, vec![ended]);
-        let result = RunResult {
+        let end = RunEnd {
             conclusion: Conclusion::Ended(ending),
             outcome: Outcome::Done(Goal::Validated),
             workload: watched().workload,
@@ -375,15 +379,11 @@ mod tests {
             check_scope: crate::core::record::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
-            remaining_edit: None,
-            check_time: None,
-            other_decreases: Vec::new(),
             still_unwell: Vec::new(),
             unready_before_rollback: Vec::new(),
             is_overtaken: false,
             template_restored: false,
             restored_persistence: ContainerResources::new(),
-            final_check: None,
             contradiction: None,
             is_in_template: false,
             has_several_containers: false,
@@ -393,9 +393,8 @@ mod tests {
             is_rolling_back: false,
             preempted: Vec::new(),
             owner: None,
-            next: Vec::new(),
         };
-        let inspection = RunInspection { result: Some(result), ..inspection_of(&[PodState::Ready, PodState::Ready]) };
+        let inspection = RunInspection { end: Some(end), ..inspection_of(&[PodState::Ready, PodState::Ready]) };
         assert_eq!(reported(&mut watcher, &record, &inspection, 11), ["11: web-1 Ready", "11: result"]);
         assert!(watcher.is_over());
     }

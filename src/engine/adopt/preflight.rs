@@ -17,7 +17,7 @@ use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::hazards::{Evidence, describe_kept};
 use crate::core::preflight::next_pod::{AdmissionObjection, TemplateChange};
 use crate::core::record::journal::Run;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::adopt::helm;
 use crate::core::rollout::adopt::options::AdoptOptions;
@@ -71,7 +71,7 @@ impl PreflightRunner<'_> {
         let (journal, pods) = tokio::join!(self.open(&workload), self.cluster.cached_pods(&workload));
         let record = journal?.record;
         let pods = pods?;
-        let standing = Standing::of(&record, Some(&workload), pods.iter());
+        let standing = WorkloadFacts::of(&workload, &pods, &record).into_standing();
         let standing = if selected == Selected::Implicitly { standing } else { standing.revived(&record) };
         let standing = standing.without(left_out).for_template(&workload.template);
         let (has_values, is_named) = (!standing.values().is_empty(), selected == Selected::ByName);

@@ -9,7 +9,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::next_pod::{NextPod, TemplateChange};
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::record::journal::{Record, Run};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::engine::persist::retry;
 
 /// Such a run must be able to end its hold or finish its undo, whatever admission says.
@@ -29,7 +29,7 @@ impl PreflightRunner<'_> {
         if preflight.is_resumed(spec) && record.active().is_some_and(is_ending) {
             return Ok(NextPod::default());
         }
-        let standing = Standing::of(record, Some(workload), pods.iter());
+        let standing = WorkloadFacts::of(workload, pods, record).into_standing();
         let change = TemplateChange::new(workload, pods, &standing, spec.recommendation.containers());
         if preflight.persist.is_some() {
             return self.require_next_pod(workload, &change).await;
@@ -62,7 +62,7 @@ impl PreflightRunner<'_> {
         target: &ContainerResources,
     ) -> Result<Vec<String>, PreflightFailure> {
         let pods = self.cluster.cached_pods(workload).await?;
-        let standing = Standing::of(record, Some(workload), pods.iter());
+        let standing = WorkloadFacts::of(workload, &pods, record).into_standing();
         let change = TemplateChange::new(workload, &pods, &standing, target);
         let next_pod = self.require_next_pod(workload, &change).await?;
         let Some(objection) = next_pod.objection else { return Ok(next_pod.not_checked) };

@@ -10,6 +10,7 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::analysis::caveat::Gap;
 use crate::core::eviction::mode::Mode;
 use crate::core::model::pod::PodView;
+use crate::core::model::pod::crash_loop::JUST_NOW;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::preflight::error::PreflightError;
@@ -18,10 +19,10 @@ use crate::core::preflight::safety::{SafetyChecks, startup_note};
 use crate::core::preflight::startup;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::record::evidence::recheck::{EVICTED, OOM_KILLED};
-use crate::core::record::evidence::restarting::{JUST_NOW, RECENT, continued_crashes, restarting_containers};
+use crate::core::record::evidence::restarting::{RECENT, continued_crashes, restarting_containers};
 use crate::core::record::journal::{Record, Rescue, Run};
 use crate::core::record::persist::{Persist, PolicyType};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::record::startup::StartupMode;
 use crate::core::review::{Action, Gate, Review};
 use crate::core::rollout::final_check::{FinalCheck, Live};
@@ -38,20 +39,21 @@ impl PreflightRunner<'_> {
         let owned = pods.iter().filter(|pod| workload.has_replica(pod));
         let repeated =
             record.run.as_ref().filter(|run| run.started.revision == spec.revision() && !spec.policy.allow_unhealthy);
-        let check = FinalCheck::of(record, workload, pods.iter(), now);
-        let standing = Standing::of(record, Some(workload), pods.iter());
+        let facts = &WorkloadFacts::of(workload, pods, record);
+        let check = FinalCheck::of(facts, now);
+        let standing = facts.standing();
         let do_stand = contains_values(&standing.values(), values);
         // A rollback that has begun must be able to end.
         let is_rolling_back = record.active().is_some_and(Run::is_rolling_back);
         let branch = if is_rolling_back { None } else { spec.branch.as_ref() };
-        let review = branch.and_then(|branch| Review::of(branch, workload, pods, record));
+        let review = branch.and_then(|branch| Review::of(branch, facts));
         let action = review.map(|review| Gate::Rollout { require_canary: false }.action(&review));
         let branch_refusal = match action {
             Some(Action::Refuse(objection)) => Some(objection.into_error(workload.reference.clone())),
             _ => None,
         };
         let runs = record.summaries(now);
-        let mut unhealthy = Live::of(workload, pods.iter(), now).unhealthy_at(record, values);
+        let mut unhealthy = Live::of(facts, now).unhealthy_at(values);
         if spec.policy.persist.is_none() {
             // An eviction only speaks against keeping the values.
             unhealthy.retain(|pod| pod.reason != EVICTED);
@@ -66,7 +68,7 @@ impl PreflightRunner<'_> {
         let replicas = owned.clone().collect::<Vec<_>>();
         let taken_back = spec.takes_back(record, &replicas);
         Ok(SafetyChecks {
-            nature: spec.nature(record, &standing, &replicas, &taken_back),
+            nature: spec.nature(record, standing, &replicas, &taken_back),
             standing_values: standing.values(),
             taken_back,
             branch_refusal,
@@ -74,9 +76,9 @@ impl PreflightRunner<'_> {
                 check.lasting_failure(record).cloned().or_else(|| continued_crashes(run, owned.clone(), now))
             }),
             accepts_template: check.has_other_values() && workload.new_pods_have(values) && !do_stand,
-            is_restoration: spec.only_restores(&standing, workload, pods),
+            is_restoration: spec.only_restores(standing, workload, pods),
             needs_validation: !standing.unvalidated(values).is_empty(),
-            by_hand: HandResize::of(&standing, &workload.template, values, pods),
+            by_hand: HandResize::of(standing, &workload.template, values, pods),
             is_on_all_pods: owned.clone().all(|pod| contains_values(&pod.desired_of(values.keys()), values)),
             lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,

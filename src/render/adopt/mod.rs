@@ -200,8 +200,8 @@ fn result_line(result: &RunResult) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::model::failed_requests::FailureLog;
     use crate::render::event_fixtures::SharedBuffer;
+    use crate::render::format::json::FailureSource;
     use crate::render::term::diagnostic::Said;
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         let (output, shared) = (SharedBuffer::default(), SharedNotes::default());
         for context in ["eu", "eu", "us"] {
             let streams = Streams {
-                failures: FailureLog::default(),
+                failures: FailureSource::default(),
                 stdout_columns: usize::MAX,
                 said: Said::default(),
                 stdout: Box::new(io::sink()),

@@ -5,21 +5,20 @@ use std::io;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::model::failed_requests::FailureLog;
 use crate::core::rollout::fleet::{FleetEvent, FleetMember};
 use crate::render::Reporter;
-use crate::render::format::json::add_failures;
+use crate::render::format::json::{FailureSource, add_failures};
 use crate::render::term::sink::Sink;
 use crate::render::term::text;
 
 pub(crate) struct Json {
     sink: Sink,
-    failures: FailureLog,
+    failures: FailureSource,
     members: Vec<FleetMember>,
 }
 
 impl Json {
-    pub(crate) fn new(sink: Sink, failures: FailureLog) -> Self {
+    pub(crate) fn new(sink: Sink, failures: FailureSource) -> Self {
         Self { sink, failures, members: Vec::new() }
     }
 
@@ -43,7 +42,7 @@ impl Json {
             FleetEvent::Total(total) => {
                 let mut line = serde_json::to_value(total).unwrap_or_default();
                 line["kind"] = "FleetResult".into();
-                add_failures(&mut line, &self.failures);
+                add_failures(&mut line, &self.failures.failures());
                 line
             }
         }

@@ -7,7 +7,6 @@ use super::json::Json;
 use super::plain::Plain;
 use super::summary::Summary;
 use crate::core::base::exit::Exit;
-use crate::core::model::failed_requests::FailureLog;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::rollout::event::Event as RunEvent;
 use crate::core::rollout::fleet::{
@@ -18,6 +17,7 @@ use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::{EventScript, SharedBuffer};
+use crate::render::format::json::FailureSource;
 use crate::render::term::live::LiveView as _;
 use crate::render::term::sink::Sink;
 
@@ -181,7 +181,7 @@ fn json_lines_between_start_and_result_name_their_workload() {
     let buffer = SharedBuffer::default();
     let mut events = fleet_events(6);
     events.push(totals_event(6));
-    replay(&mut Json::new(Sink::new(Box::new(buffer.clone())), FailureLog::default()), &events);
+    replay(&mut Json::new(Sink::new(Box::new(buffer.clone())), FailureSource::default()), &events);
     let lines =
         buffer.text().lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>();
     let (first, rest) = lines.split_first().unwrap();

@@ -1,6 +1,7 @@
 //! The JSON Lines reporter: one `{"at":…,"kind":…}` object per event. The last one is the result.
 
 use std::io;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::core::eviction;
 use crate::core::eviction::respond;
-use crate::core::model::failed_requests::{FailureLog, Failures};
+use crate::core::model::failed_requests::Failures;
 use crate::core::rollout;
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;
@@ -53,7 +54,7 @@ impl JsonEvent for respond::event::Event {
 /// Writes every event in full, with terminal control characters escaped.
 pub(crate) struct Json {
     sink: Sink,
-    failures: FailureLog,
+    failures: FailureSource,
     /// Scripts read the result from the last line, so it waits for the notices of the cleanup, such as a signal's.
     held_result: Option<String>,
     /// The stream has ended with its result, so a signal has nothing left to stop.
@@ -61,7 +62,7 @@ pub(crate) struct Json {
 }
 
 impl Json {
-    pub(crate) fn new(sink: Sink, failures: FailureLog) -> Self {
+    pub(crate) fn new(sink: Sink, failures: FailureSource) -> Self {
         Self { sink, failures, held_result: None, is_complete: false }
     }
 
@@ -78,9 +79,23 @@ impl Drop for Json {
     }
 }
 
+/// Asks which requests have failed so far.
+#[derive(Clone, Default)]
+pub struct FailureSource(Option<Arc<dyn Fn() -> Failures + Send + Sync>>);
+
+impl FailureSource {
+    pub(crate) fn new(read: impl Fn() -> Failures + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(read)))
+    }
+
+    pub(crate) fn failures(&self) -> Failures {
+        self.0.as_ref().map_or_default(|read| read())
+    }
+}
+
 /// Adds `notRead` and `lastError` to the object of a result, if there is something to report.
-pub(crate) fn add_failures(result: &mut Value, log: &FailureLog) {
-    if let (Value::Object(fields), Value::Object(failures)) = (result, json!(log.failures())) {
+pub(crate) fn add_failures(result: &mut Value, failures: &Failures) {
+    if let (Value::Object(fields), Value::Object(failures)) = (result, json!(failures)) {
         fields.extend(failures);
     }
 }

@@ -229,7 +229,7 @@ fn fields(name: &'static str, values: impl IntoIterator<Item = String>) -> impl 
     labels.zip(values).map(|(label, value)| field(label, value))
 }
 
-const fn is_held(result: &RunResult) -> bool {
+fn is_held(result: &RunResult) -> bool {
     matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. }))
 }
 

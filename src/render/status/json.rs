@@ -90,7 +90,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "waiting": inspection.and_then(|inspection| inspection.waiting.as_ref()),
         "stopped": run.stopped,
         "ended": run.is_ended(),
-        "result": inspection.and_then(|inspection| inspection.result.as_ref()).map(|result| &result.conclusion),
+        "result": inspection.and_then(|inspection| inspection.end.as_ref()).map(|end| &end.conclusion),
         "next": status.next_commands(),
     });
     if is_paused_for_adoption(status, run) {

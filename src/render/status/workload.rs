@@ -172,7 +172,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
 
 /// Why the last run has ended, and what the final check has found.
 fn result_fields(status: &Status, page: &mut Page) {
-    if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
+    if let Some(result) = status.result.as_ref() {
         page.messages("cause", wording::cause(result));
         // The state line has the crashes.
         let is_note = |problem: &&Problem| match problem {
@@ -254,7 +254,7 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
 fn state_of_run(view: &StatusView<'_>, run: &Run) -> String {
     let since = text::age_at(state_since(run, &view.status.holder), view.now);
     let label = wording::short_state(state_name(run, &view.status.holder));
-    let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
+    let result = view.status.result.as_ref();
     // The findings name the pods.
     if run.is_validated() && run.is_ended() && view.status.fix().is_some() && !view.status.unhealthy.is_empty() {
         let label = if run.started.is_outgrown() { wording::OUTGROWN } else { label };

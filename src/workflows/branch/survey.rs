@@ -16,13 +16,14 @@ use crate::clock::Clock as _;
 use crate::cluster::resources::namespaces;
 use crate::core::model::failed_requests::Read;
 use crate::core::model::suggestion::hint;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::branch::checkout::Checkout;
 use crate::core::preflight::branch::comparison::Running;
 use crate::core::preflight::branch::objection::Objection;
 use crate::core::preflight::next_pod::TemplateChange;
 use crate::core::preflight::recommender::with_injected;
 use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::review::{Action, Conditions, Decision, Droppable, Gate, Review};
 use crate::core::rollout::final_check::{FinalCheck, Live};
 use crate::error::{CommandError, CommandResult};
@@ -287,15 +288,16 @@ impl Survey {
             return Ok(Review::of_other_changes(branch));
         }
 
-        let Some(review) = Review::of(branch, live, &present.pods, &present.record) else { return Ok(None) };
+        let facts = &WorkloadFacts::of(live, &present.pods, &present.record);
+        let Some(review) = Review::of(branch, facts) else { return Ok(None) };
         source.values.is_finished = self.skips_finished
             && review.decision == Decision::Validated
-            && FinalCheck::is_finished(&present.record, live, &present.pods, &review.target, session.clock.now());
+            && FinalCheck::is_finished(facts, &review.target, session.clock.now());
         if source.values.is_finished {
             return Ok(Some(review));
         }
 
-        let conditions = self.conditions(session, &present, live, &review, source).await?;
+        let conditions = self.conditions(session, &present, facts, &review, source).await?;
         let mut review = review.under(conditions);
         if source.is_undo || present.is_undoing() && review.decision == Decision::Validated {
             return Ok(Some(review));
@@ -337,15 +339,15 @@ impl Survey {
         &self,
         session: &Session,
         present: &WorkloadState,
-        live: &WorkloadView,
+        facts: &WorkloadFacts<'_>,
         review: &Review,
         source: &BranchSource,
     ) -> CommandResult<Conditions> {
         let WorkloadState { record, pods, standing, .. } = present;
+        let live = facts.workload;
         let mut conditions = Conditions::default();
         if !self.allow_unhealthy {
-            conditions.unhealthy =
-                Live::of(live, pods.iter(), session.clock.now()).unhealthy_at(record, &standing.values());
+            conditions.unhealthy = Live::of(facts, session.clock.now()).unhealthy_at(&standing.values());
             conditions.can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
         }
         conditions.obstacle =

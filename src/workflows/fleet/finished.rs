@@ -7,6 +7,7 @@ use crate::cli::session::{CONCURRENT_READS, Session};
 use crate::clock::Clock as _;
 use crate::core::preflight::RunSpec;
 use crate::core::record::persist::Persist;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::rollout::final_check::FinalCheck;
 use crate::workflows::pipeline::{Clusters, Operation, Target};
 use crate::workflows::validated_values::WorkloadState;
@@ -45,5 +46,9 @@ async fn is_finished(snapshot: &Session, spec: &RunSpec) -> bool {
 
     let state = WorkloadState::find(snapshot, &spec.recommendation.workload).await;
     let Ok(WorkloadState { workload: Some(live), record, pods, .. }) = state else { return false };
-    FinalCheck::is_finished(&record, &live, &pods, spec.recommendation.containers(), snapshot.clock.now())
+    FinalCheck::is_finished(
+        &WorkloadFacts::of(&live, &pods, &record),
+        spec.recommendation.containers(),
+        snapshot.clock.now(),
+    )
 }

@@ -15,14 +15,14 @@ use crate::core::preflight::consent::ConsentFlags;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::hazards::{Refusal, Wanted};
 use crate::core::record::journal::{Record, Run};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::record::standing::timeline::EarlyDeploy;
 use crate::core::rollout::control::{
     ControlAction, ControlError, ControlIntent, check_preemption, is_persisted, lowered_by_run, restored_by_rollback,
 };
 use crate::core::rollout::intent::{Declined, RunIntent};
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
-use crate::core::rollout::undo::to_run::ReturnToRun;
+use crate::core::rollout::undo::to_run::{Destination, ReturnToRun};
 use crate::core::rollout::undo::{Decrease, RollbackScope, SelectedRollback, TemplateFate, Undo};
 use crate::engine::RunRequest;
 use crate::engine::hazards::{Findings, Subject};
@@ -175,14 +175,14 @@ impl<'a> ControlRequest<'a> {
 
         let now = session.clock.now();
         let pods = session.cluster.cached_pods(workload).await?;
-        let standing = Standing::of(record, Some(workload), pods.iter());
-        let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
+        let facts = &WorkloadFacts::of(workload, &pods, record);
+        let undo = Undo::of(facts, now);
         let scope = match (self.branch, &target.recommendation) {
             (Some(_), _) => RollbackScope::Branch,
             (None, Some(_)) => RollbackScope::File,
             (None, None) => RollbackScope::Name,
         };
-        let to_start = ReturnToRun { number: 0, record, standing: &standing, workload, pods: &pods, now };
+        let to_start = ReturnToRun { number: 0, record, standing: facts.standing(), workload, pods: &pods, now };
         let selected = match self.to_run {
             Some(number) => ReturnToRun { number, ..to_start }.select(),
             None => undo.select(scope, record, workload, &pods, now).map_err(|error| to_start.with_earlier_run(error)),
@@ -207,6 +207,7 @@ impl<'a> ControlRequest<'a> {
         let run = run.keeping(findings.kept.clone());
         let mut warnings = control::rollback_warnings(&run, &undo);
         warnings.extend(intent.unremovable_warning());
+        warnings.extend(self.to_run.and_then(|number| control::dropped_runs_warning(Destination::of(number, record))));
         warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
 
         let other_decreases = undo.decreases_beside(&restored_by_rollback(&run));
@@ -262,8 +263,9 @@ impl<'a> ControlRequest<'a> {
                 Err(reason) => return Ok(Preflight::NothingToDo(reason)),
             };
         let context = session.connection.context.as_deref();
-        let prompt = control::prompt(self.action, &run, reference, template_fate, &findings.hazards, context)
-            .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
+        let prompt =
+            control::prompt(self.action, &run, (reference, &record), template_fate, &findings.hazards, context)
+                .labeled(decreases::fields(&other_decreases, "", &session.connection_flags));
         let has_policy = record.compacted.persistence.is_some() || !run.started.policy.persist.is_none();
         let changes_nothing =
             intent.restores_no_pod(&run) && template_fate.is_none() && !has_policy && warnings.is_empty();

@@ -15,7 +15,8 @@ use tower::BoxError;
 use super::{ClientMode, Hook, is_stream};
 use crate::cluster::client::request_path::{ApiPath, query_value};
 use crate::cluster::errors::{self, RequestError};
-use crate::core::model::failed_requests::{Extent, FailureLog, Read};
+use crate::cluster::failure_log::FailureLog;
+use crate::core::model::failed_requests::{Extent, Read};
 
 /// Longer than the retries of one read, whose failure the list of what was not read has.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 
-use crate::core::model::failed_requests::FailureLog;
+use crate::cluster::failure_log::FailureLog;
 
 /// A callback in [`Hooks`].
 pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;

@@ -37,7 +37,7 @@ use super::warnings;
 use crate::cluster::api_time::from_api;
 use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::errors::{self, RequestError};
-use crate::core::model::failed_requests::FailureLog;
+use crate::cluster::failure_log::FailureLog;
 
 /// Builds a new client from the current kubeconfig.
 pub type Rebuild = Box<dyn Fn() -> BoxFuture<'static, Result<kube::Client, ConnectError>> + Send + Sync>;

@@ -1,6 +1,7 @@
 //! The core's model of a pod. `cluster/wire/convert.rs` resolves optional and version-specific fields.
 
 pub(crate) mod containers;
+pub(crate) mod crash_loop;
 pub(crate) mod current_usage;
 pub(crate) mod effective_resources;
 pub(crate) mod ineligible;

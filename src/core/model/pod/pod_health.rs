@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::crash_loop::is_crash_looping;
 use crate::core::model::pod::PodPhase;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerTermination, ContainerView, PodView};
 
@@ -36,16 +37,6 @@ pub(crate) fn was_last_oom_killed(container: &ContainerView) -> bool {
 /// Whether the container is unavailable after an OOM kill, and is being restarted.
 pub(crate) fn is_oom_looping(container: &ContainerView) -> bool {
     is_crash_looping(container) && was_last_oom_killed(container)
-}
-
-pub(crate) fn is_crash_looping(container: &ContainerView) -> bool {
-    match &container.state {
-        ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff",
-        // Without an earlier restart, the restart policy may be `Never`.
-        ContainerState::Terminated(_) => container.restart_count > 0,
-        ContainerState::Running { ready, .. } => !ready && container.restart_count > 0,
-        ContainerState::Unknown => false,
-    }
 }
 
 /// Whether the pod waits for room on a node, or for an init container that keeps failing. No resize reaches it.

@@ -280,11 +280,12 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::record::standing::WorkloadFacts;
     use crate::core::testing::{containers, pod, workload};
 
     fn running(web: &WorkloadView, pods: &[PodView]) -> Running {
         let record = Record::default();
-        Running::of(web, pods, &record, &Standing::of(&record, Some(web), pods.iter()))
+        Running::of(web, pods, &record, WorkloadFacts::of(web, pods, &record).standing())
     }
 
     #[rstest]

@@ -1,22 +1,18 @@
 //! The health recheck: pods that were OOM-killed or are crash-looping at values that a run has validated.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::last_kill::{LastKill, LimitAtKill};
 use crate::core::base::name_list::name_list;
-use crate::core::base::time::elapsed;
-use crate::core::model::pod::{ContainerState, ContainerView, PodView};
+use crate::core::model::pod::crash_loop::has_crashed_again;
+use crate::core::model::pod::{ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::record::journal::{Record, RunStarted, RunSummary};
 use crate::core::record::standing::Direction;
 use crate::core::record::standing::timeline::retained::RetainedRuns;
 use crate::core::record::standing::timeline::retained::in_force::TimeInForce;
 
-/// A crash-looping container runs between its crashes. It counts as recovered after running this long.
-const STABLE_AFTER: Duration = Duration::from_mins(1);
 const MAX_LISTED_PODS: usize = 5;
 
 pub(crate) const OOM_KILLED: &str = "OOMKilled";
@@ -114,15 +110,7 @@ pub(crate) fn of_current_run<'a>(
 fn crash_reason(container: &ContainerView, period: &TimeInForce<'_>, now: Timestamp) -> Option<&'static str> {
     let last_exit =
         container.last_termination().filter(|exit| exit.finished_at.is_none_or(|at| period.contains(at)))?;
-    let crashed_again = container.restart_count >= 2 && last_exit.exit_code != 0;
-    let is_looping = match &container.state {
-        ContainerState::Waiting { reason } => &**reason == "CrashLoopBackOff" || crashed_again,
-        ContainerState::Terminated(_) => container.restart_count >= 1 && last_exit.exit_code != 0,
-        ContainerState::Running { since, ready } => {
-            crashed_again && (!ready || since.is_some_and(|since| elapsed(since, now) < STABLE_AFTER))
-        }
-        ContainerState::Unknown => false,
-    };
+    let is_looping = has_crashed_again(container, last_exit, now);
     if last_exit.is_oom_kill() { Some(OOM_KILLED) } else { is_looping.then_some("CrashLoopBackOff") }
 }
 

@@ -16,22 +16,14 @@ use jiff::Timestamp;
 use super::problem::Problem;
 use super::recheck::UnhealthyPod;
 use crate::core::base::time::elapsed;
-use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodView};
+use crate::core::model::pod::crash_loop::{JUST_NOW, exits_repeatedly, has_outlived_last_process};
+use crate::core::model::pod::{ContainerRole, ContainerView, PodView};
 use crate::core::record::journal::{Run, RunSummary};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::standing::lowered;
 
 /// Covers a container that fails at each daily peak.
 pub(crate) const RECENT: Duration = Duration::from_hours(24);
-
-/// Covers the kubelet's longest back-off, and a process that lives for some minutes.
-pub(crate) const JUST_NOW: Duration = Duration::from_mins(15);
-
-/// A process that has run for this long, and for twice as long as the last one, has ended a crash loop.
-pub(crate) const RECOVERED_AFTER: Duration = Duration::from_mins(4);
-
-/// The processes of a crash loop do not all live equally long.
-const EXIT_JITTER: Duration = Duration::from_mins(1);
 
 /// The containers that have terminated `within` that time in any of the pods, other than through one of the earlier `runs`.
 pub(crate) fn restarting_containers<'a>(
@@ -56,25 +48,7 @@ pub(crate) fn crash_looping_containers(runs: &[RunSummary], pod: &PodView, now: 
 pub(crate) fn is_due_to_exit(runs: &[RunSummary], pod: &PodView, now: Timestamp) -> bool {
     let looping = crash_looping_containers(runs, pod, now);
     let mut containers = looping.iter().filter_map(|name| pod.containers.get(name));
-    containers.any(|container| last_life(container).is_some_and(|life| uptime(container, now) <= life + EXIT_JITTER))
-}
-
-fn last_life(container: &ContainerView) -> Option<Duration> {
-    let exit = container.last_termination()?;
-    Some(elapsed(exit.started_at?, exit.finished_at?))
-}
-
-fn uptime(container: &ContainerView, now: Timestamp) -> Duration {
-    let ContainerState::Running { since: Some(since), .. } = container.state else { return Duration::ZERO };
-    elapsed(since, now)
-}
-
-/// Status keeps only the last exit, but that process started soon after the exit before it.
-fn exits_repeatedly(container: &ContainerView, now: Timestamp) -> bool {
-    let Some(life) = last_life(container) else { return false };
-
-    let has_recovered = uptime(container, now) > RECOVERED_AFTER.max(life * 2);
-    container.restart_count >= 2 && life <= JUST_NOW && !has_recovered
+    containers.any(|container| !has_outlived_last_process(container, now))
 }
 
 /// Why a raise for a container that was already restarting has not helped, although its pods may be ready between two
@@ -125,6 +99,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::model::pod::ContainerState;
     use crate::core::model::pod::ContainerTermination;
     use crate::core::record::run::outcome::RunOutcome;
     use crate::core::testing::{containers, pod, validated_run};

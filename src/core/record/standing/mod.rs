@@ -50,6 +50,7 @@ mod pod_only;
 mod proposal;
 pub(crate) mod source_history;
 pub(crate) mod timeline;
+mod workload_facts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,11 +60,13 @@ pub(crate) use self::lapse::{Lapse, LapseReason};
 pub(crate) use self::ledger::Restored;
 use self::ledger::{Ledger, Rejected};
 pub(crate) use self::ledger::{is_part_deliberate, left_by_earlier_runs, runs_with_validated_values, within_limits};
-pub(crate) use self::live::{Facts, is_on_pod};
+use self::live::Facts;
+pub(crate) use self::live::is_on_pod;
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
-use super::journal::{Record, Run, RunSummary, Stage};
+pub(crate) use self::workload_facts::WorkloadFacts;
+use super::journal::{CompactedHistory, Record, Run, RunSummary, Stage};
 use super::run::outcome::RunOutcome;
 use crate::core::model::pod::{PodView, has_older_template};
 use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
@@ -146,10 +149,23 @@ fn common_reason<'a>(values: impl Iterator<Item = &'a Judged>) -> Option<LapseRe
 }
 
 impl Standing {
-    /// `workload` is `None` if it is gone. `pods` may include pods of other workloads.
-    pub fn of<'a>(record: &Record, workload: Option<&WorkloadView>, pods: impl Iterator<Item = &'a PodView>) -> Self {
-        let is_live = |pod: &&PodView| workload.is_some_and(|workload| workload.has_replica(pod));
-        let pods = pods.filter(is_live).collect::<Vec<_>>();
+    /// For a workload that is gone, or cannot be read. Any other has [`WorkloadFacts::standing`].
+    pub(crate) fn of_record_alone(record: &Record) -> Self {
+        Self::of(record, None, &[])
+    }
+
+    /// As it will be once the run under way has ended as `last`. The state machine does not watch the revisions.
+    pub(crate) fn after_run(
+        last: RunSummary,
+        history: &CompactedHistory,
+        template: &ContainerResources,
+        replicas: &[&PodView],
+    ) -> Self {
+        let runs = &[&history.runs[..], &[last]].concat();
+        Self::of_facts(&Facts { runs, unfinished: None, history, revisions: &[], template, pods: replicas })
+    }
+
+    fn of(record: &Record, workload: Option<&WorkloadView>, replicas: &[&PodView]) -> Self {
         let runs =
             record.compacted.runs.iter().cloned().chain(record.run.as_ref().and_then(settled)).collect::<Vec<_>>();
         let no_template = ContainerResources::new();
@@ -162,7 +178,7 @@ impl Standing {
             history: &record.compacted,
             template,
             revisions: workload.and_then(|workload| workload.revisions.as_deref()).unwrap_or_default(),
-            pods: &pods,
+            pods: replicas,
         });
         if let Some(run) = record.active().filter(|run| !run.is_validated()) {
             standing.add_lapses(&run.started.target, run.started.run, &LapseReason::Unfinished);
@@ -170,7 +186,7 @@ impl Standing {
         standing
     }
 
-    pub(crate) fn of_facts(facts: &Facts<'_>) -> Self {
+    fn of_facts(facts: &Facts<'_>) -> Self {
         let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions).with_pods(facts.pods);
         let ledger = ledger.without_lost_cuts(facts);
         let restored = ledger.restored(Rejected::InTemplate(facts.template));

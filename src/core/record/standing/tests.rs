@@ -94,7 +94,7 @@ fn standing(record: &Record, template: &str, on_pod: &str) -> Standing {
         WorkloadView { template: whole(template), pod_owners: ["owner".to_owned()].into(), ..testing::workload("") };
     let on_pod = whole(on_pod).into_iter().map(|(name, values)| (name, values.to_string())).collect::<Vec<_>>();
     let pod = testing::pod(&on_pod.iter().map(|(name, values)| (name.as_str(), values.as_str())).collect::<Vec<_>>());
-    Standing::of(record, Some(&workload), [PodView { owner_uid: Some("owner".into()), ..pod }].iter())
+    WorkloadFacts::of(&workload, &[PodView { owner_uid: Some("owner".into()), ..pod }], record).into_standing()
 }
 
 #[rstest]

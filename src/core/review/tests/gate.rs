@@ -62,7 +62,7 @@ fn below_pin(review: Review) -> Review {
 
 fn at_zero() -> Review {
     let workload = WorkloadView { template: whole(""), replicas: 0, ..testing::workload("") };
-    Review::of(&branch("cpu=50m"), &workload, &[], &Record::default()).unwrap()
+    Review::of(&branch("cpu=50m"), &WorkloadFacts::without_pods(&workload, &Record::default())).unwrap()
 }
 
 fn edited_upstream(at_fork: &str, tip: &str) -> Review {
@@ -186,7 +186,7 @@ fn a_missing_request_follows_its_limit(#[case] limit: &str) {
     let workload = WorkloadView { template: base.clone(), ..testing::workload("") };
     let pod = testing::pod(&[("app", "requests.cpu=100m,requests.memory=128Mi,limits.memory=128Mi")]);
     let branch = BranchValues { deployed: base.clone(), base, head, ..BranchValues::default() };
-    let review = Review::of(&branch, &workload, &[pod], &Record::default()).unwrap();
+    let review = Review::of(&branch, &WorkloadFacts::of(&workload, &[pod], &Record::default())).unwrap();
     let both = values(&format!("requests.memory={limit} mem={limit}"));
     assert_eq!(review.decision, Decision::NeedsCanary(Unvalidated::New(both)));
 }

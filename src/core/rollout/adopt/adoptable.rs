@@ -21,7 +21,7 @@ use crate::core::record::evidence::cuts::UnmeasuredCuts;
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::{KeptValue, Record, RunSummary};
 use crate::core::record::run::pause::ResizeEffect;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::record::startup::StartupMode;
 use crate::core::rollout::final_check::Live;
 
@@ -72,7 +72,7 @@ impl Adoptable {
         let mut runs = record.all_runs();
         runs.retain(|run| Some(run.started.run) == last || standing.validated.contains_key(&run.started.run));
         let (reference, target) = (&workload.reference, &validated.values);
-        let unhealthy = Live::of(&workload, pods.iter(), now).unhealthy_at(record, target);
+        let unhealthy = Live::of(&WorkloadFacts::of(&workload, pods, record), now).unhealthy_at(target);
         if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy)
             && !options.allow_unhealthy
             && !validated.finishes_undo
@@ -189,7 +189,7 @@ mod tests {
             owner_uid: Some("owner".into()),
             ..pod(&[("app", "requests.cpu=50m"), ("mesh", "requests.cpu=100m")])
         }];
-        let standing = Standing::of(&record, Some(&web), pods.iter());
+        let standing = WorkloadFacts::of(&web, &pods, &record).into_standing();
         let adoptable = Adoptable::check(web, &record, &standing, &pods, AdoptOptions::default(), 37, at).unwrap();
         assert_eq!(adoptable.validated.values, containers(&[("app", "requests.cpu=50m")]));
         assert!(

@@ -8,6 +8,7 @@ use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::problem::Problem;
 use crate::core::record::journal::{Record, Run};
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::rollout::outcome::{Goal, Outcome};
 
 /// The outcome and the reason, if the workload is no longer at the goal that a run of this revision had reached.
@@ -25,7 +26,9 @@ pub(crate) fn check_again(
     let Some(run) = record.run.as_ref().filter(is_same) else {
         return Some((Outcome::Unconfirmed, "another command has replaced or undone the run".to_owned()));
     };
-    let FinalCheck::Read { with_values, problems, .. } = FinalCheck::of(record, workload, pods.iter(), now) else {
+    let FinalCheck::Read { with_values, problems, .. } =
+        FinalCheck::of(&WorkloadFacts::of(workload, pods, record), now)
+    else {
         return None;
     };
     problems.into_iter().find_map(|problem| {

@@ -7,8 +7,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::evidence::problem::{NamedPod, Problem};
 use crate::core::record::evidence::recheck::{self, EVICTED, UnhealthyPod};
-use crate::core::record::journal::{Record, RunStarted};
-use crate::core::record::standing::Standing;
+use crate::core::record::journal::RunStarted;
 use crate::core::record::standing::timeline::Cut;
 
 /// A pod that a lowered memory request has exposed to eviction.
@@ -47,34 +46,32 @@ impl<'a> Eviction<'a> {
 
 impl Live<'_> {
     /// The pods that have crashed at `values`, and those that were evicted for exceeding one of them.
-    pub(crate) fn unhealthy_at(&self, record: &Record, values: &ContainerResources) -> Vec<UnhealthyPod> {
-        let mut unhealthy =
-            recheck::unhealthy_pods(&record.summaries(self.now), values, self.pods.iter().copied(), self.now);
+    pub(crate) fn unhealthy_at(&self, values: &ContainerResources) -> Vec<UnhealthyPod> {
+        let mut unhealthy = recheck::unhealthy_pods(
+            &self.facts.record.summaries(self.now),
+            values,
+            self.pods.iter().copied(),
+            self.now,
+        );
 
         // A lowered request stays in force unless `values` changes it.
         let is_kept =
             |Eviction { cut, .. }: &Eviction<'_>| values.amount(&cut.slot).is_none_or(|amount| amount == cut.new);
-        unhealthy.extend(self.evictions(record).into_iter().filter(is_kept).map(Eviction::into_unhealthy));
+        unhealthy.extend(self.evictions().into_iter().filter(is_kept).map(Eviction::into_unhealthy));
         unhealthy
     }
 
     /// The most serious problem of the pods after a deploy of `values`.
-    pub(crate) fn after_deploy(
-        &self,
-        record: &Record,
-        values: &ContainerResources,
-        allow_unhealthy: bool,
-    ) -> Option<Problem> {
+    pub(crate) fn after_deploy(&self, values: &ContainerResources, allow_unhealthy: bool) -> Option<Problem> {
         let is_down = self.workload.replicas > 0 && !self.pods.iter().any(|pod| pod.is_ready());
         let outage = (is_down && !allow_unhealthy).then_some(Problem::NoneReady);
-        self.problem_of_pods(record, values, allow_unhealthy).or(outage)
+        self.problem_of_pods(values, allow_unhealthy).or(outage)
     }
 
     /// Whether that problem may end as pods start, or as the deploy replaces those of the template `before` it.
     pub(crate) fn may_recover(
         mut self,
         before: &WorkloadView,
-        record: &Record,
         values: &ContainerResources,
         allow_unhealthy: bool,
     ) -> bool {
@@ -82,12 +79,12 @@ impl Live<'_> {
             let is_observed = self.workload.template_hash.is_some();
             self.pods = self.pods.iter().copied().filter(|pod| is_observed && !self.is_due(pod)).collect();
         }
-        self.problem_of_pods(record, values, allow_unhealthy).is_none()
+        self.problem_of_pods(values, allow_unhealthy).is_none()
     }
 
-    fn problem_of_pods(&self, record: &Record, values: &ContainerResources, allow_unhealthy: bool) -> Option<Problem> {
-        if !allow_unhealthy && let Some(run) = &record.run {
-            let unhealthy = recheck::objecting(&self.unhealthy_at(record, values));
+    fn problem_of_pods(&self, values: &ContainerResources, allow_unhealthy: bool) -> Option<Problem> {
+        if !allow_unhealthy && let Some(run) = &self.facts.record.run {
+            let unhealthy = recheck::objecting(&self.unhealthy_at(values));
             if !unhealthy.is_empty() {
                 return Some(Problem::Crashed { pods: unhealthy });
             }
@@ -99,14 +96,13 @@ impl Live<'_> {
         self.named(|pod| !resize::reports_values(pod, values)).map(|pods| Problem::LacksValues { pods })
     }
 
-    pub(super) fn evicted(&self, record: &Record) -> Option<Problem> {
-        let evictions = self.evictions(record);
+    pub(super) fn evicted(&self) -> Option<Problem> {
+        let evictions = self.evictions();
         let run = evictions.iter().filter_map(|eviction| eviction.cut.by.run()).max()?;
         Some(Problem::Evicted { pods: evictions.iter().map(|eviction| NamedPod::of(eviction.pod)).collect(), run })
     }
 
-    fn evictions(&self, record: &Record) -> Vec<Eviction<'_>> {
-        let cuts = || Standing::of(record, Some(self.workload), self.pods.iter().copied()).cuts(self.now);
-        Eviction::all(self.ended.iter().copied(), cuts)
+    fn evictions(&self) -> Vec<Eviction<'_>> {
+        Eviction::all(self.facts.pods.iter().copied(), || self.facts.standing().cuts(self.now))
     }
 }

@@ -22,7 +22,7 @@ use crate::core::record::evidence::recheck::{self, UnhealthyPod};
 use crate::core::record::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::{Standing, Todo};
+use crate::core::record::standing::{Todo, WorkloadFacts};
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]
@@ -43,29 +43,23 @@ pub enum FinalCheck {
 
 /// A workload and its pods at one time.
 pub(crate) struct Live<'a> {
+    facts: &'a WorkloadFacts<'a>,
     workload: &'a WorkloadView,
-    /// Its replicas.
+    /// The replicas that count.
     pods: Vec<&'a PodView>,
-    /// Its other pods.
-    ended: Vec<&'a PodView>,
     now: Timestamp,
 }
 
 impl FinalCheck {
-    /// `pods` may include pods of other workloads.
-    pub fn of<'a>(
-        record: &Record,
-        workload: &'a WorkloadView,
-        pods: impl Iterator<Item = &'a PodView>,
-        now: Timestamp,
-    ) -> Self {
-        let live = Live::of(workload, pods, now);
+    pub(crate) fn of(facts: &WorkloadFacts<'_>, now: Timestamp) -> Self {
+        let record = facts.record;
+        let live = Live::of(facts, now);
         let crashed = recheck::of_current_run(record, live.pods.iter().copied(), now);
         let (with_values, mut problems) = match &record.run {
             Some(run) => {
-                let (with_values, mut problems) = live.compare(record, run, &crashed);
-                problems.extend(live.standing_problems(record, run));
-                problems.splice(..0, live.evicted(record));
+                let (with_values, mut problems) = live.compare(run, &crashed);
+                problems.extend(live.standing_problems(run));
+                problems.splice(..0, live.evicted());
                 (with_values, problems)
             }
             None => (0, Vec::new()),
@@ -78,24 +72,17 @@ impl FinalCheck {
 
     /// Whether the last run has validated exactly these values, and every pod is ready with them. Repeating it would
     /// change nothing.
-    pub(crate) fn is_finished(
-        record: &Record,
-        workload: &WorkloadView,
-        pods: &[PodView],
-        values: &ContainerResources,
-        now: Timestamp,
-    ) -> bool {
-        let run = record.run.as_ref().filter(|run| run.is_ended() && run.is_validated());
-        let live = Live::of(workload, pods.iter(), now);
-        let have_values = live.pods.iter().all(|pod| {
+    pub(crate) fn is_finished(facts: &WorkloadFacts<'_>, values: &ContainerResources, now: Timestamp) -> bool {
+        let run = facts.record.run.as_ref().filter(|run| run.is_ended() && run.is_validated());
+        let have_values = facts.replicas.iter().all(|pod| {
             pod.is_ready() && resize::reports_values(pod, values) && pod.desired_of(values.keys()).gives_all(values)
         });
 
         run.is_some_and(|run| run.started.target == *values)
             && have_values
-            && !live.pods.is_empty()
-            && Standing::of(record, Some(workload), pods.iter()).unvalidated(values).is_empty()
-            && Self::of(record, workload, pods.iter(), now).problems().is_empty()
+            && !facts.replicas.is_empty()
+            && facts.standing().unvalidated(values).is_empty()
+            && Self::of(facts, now).problems().is_empty()
     }
 
     /// Adds that the workload is still paused, for a command that found it held and had to release it.
@@ -192,24 +179,22 @@ fn is_paused(workload: &WorkloadView) -> bool {
     workload.reference.kind == WorkloadKind::Deployment && workload.is_paused
 }
 
+/// A new pod that is not ready yet.
+pub(crate) fn starting_pod<'a>(workload: &WorkloadView, pods: &'a [PodView], now: Timestamp) -> Option<&'a PodView> {
+    /// After this time, a pod is stuck. It is the default `progressDeadlineSeconds`.
+    const MAX_AGE: std::time::Duration = std::time::Duration::from_mins(10);
+
+    let mut unready = pods.iter().filter(|pod| workload.has_replica(pod) && !pod.is_ready());
+    unready.find(|pod| pod.created_at.is_some_and(|created| elapsed(created, now) < MAX_AGE))
+}
+
 impl<'a> Live<'a> {
-    /// `pods` may include pods of other workloads.
-    pub(crate) fn of(workload: &'a WorkloadView, pods: impl Iterator<Item = &'a PodView>, now: Timestamp) -> Self {
-        let (pods, ended) = pods.filter(|pod| workload.owns(pod)).partition(|pod| pod.is_live());
-        Self { workload, pods, ended, now }
-    }
-
-    /// A new pod that is not ready yet.
-    pub(crate) fn starting_pod(&self) -> Option<&'a PodView> {
-        /// After this time, a pod is stuck. It is the default `progressDeadlineSeconds`.
-        const MAX_AGE: std::time::Duration = std::time::Duration::from_mins(10);
-
-        let mut unready = self.pods.iter().copied().filter(|pod| !pod.is_ready());
-        unready.find(|pod| pod.created_at.is_some_and(|created| elapsed(created, self.now) < MAX_AGE))
+    pub(crate) fn of(facts: &'a WorkloadFacts<'a>, now: Timestamp) -> Self {
+        Self { facts, workload: facts.workload, pods: facts.replicas.clone(), now }
     }
 
     /// The number of pods with the run's values, and the problems.
-    fn compare(&self, record: &Record, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
+    fn compare(&self, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
         let started = &expected(&run.started, run.outcome());
         let with_values = self.count_with_values(started);
         let Stage::Ended { outcome, .. } = &run.stage else { return (with_values, Vec::new()) };
@@ -227,7 +212,7 @@ impl<'a> Live<'a> {
                 problems.into_iter().flatten().collect()
             }
             RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause } => {
-                return self.after_rollback(record, run, cause, crashed);
+                return self.after_rollback(run, cause, crashed);
             }
             RunOutcome::Aborted { .. } => {
                 self.unready(&run.started, run, crashed).into_iter().chain(self.pending_resizes(run)).collect()
@@ -296,13 +281,7 @@ impl<'a> Live<'a> {
         self.named(is_pending).map(|pods| Problem::ResizePending { pods })
     }
 
-    fn after_rollback(
-        &self,
-        record: &Record,
-        run: &Run,
-        cause: &Cause,
-        crashed: &[UnhealthyPod],
-    ) -> (usize, Vec<Problem>) {
+    fn after_rollback(&self, run: &Run, cause: &Cause, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
         let values = ChangedValues::of(run, self.workload);
         let is_requested = matches!(cause, Cause::Requested { .. });
         let kept = self.named(|pod| values.are_on(pod));
@@ -311,7 +290,8 @@ impl<'a> Live<'a> {
             .filter(|_| is_requested);
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
-        let earlier = record.compacted.runs.iter().rfind(|run| run.leaves_values()).filter(|run| run.is_validated());
+        let earlier =
+            self.facts.record.compacted.runs.iter().rfind(|run| run.leaves_values()).filter(|run| run.is_validated());
         let brings_values = is_requested && values.any_is_in_template() && self.awaits_new_pods();
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
@@ -346,9 +326,9 @@ impl<'a> Live<'a> {
     }
 
     /// What is wrong with the values that stand, apart from those that the last run has just validated.
-    fn standing_problems(&self, record: &Record, last: &Run) -> Vec<Problem> {
+    fn standing_problems(&self, last: &Run) -> Vec<Problem> {
         let Some(outcome) = last.outcome() else { return Vec::new() };
-        let standing = Standing::of(record, Some(self.workload), self.pods.iter().copied());
+        let (record, standing) = (self.facts.record, self.facts.standing());
         // An abort leaves the pods as they are on purpose.
         let is_expected = |run: &&RunSummary| {
             (last.is_validated() || outcome.cause().is_some())
@@ -365,7 +345,8 @@ impl<'a> Live<'a> {
         };
         let lost = record.all_runs().iter().filter(is_expected).rfind(is_lost).map(|run| run.started.run);
         let source = self.workload.managed_by.map(|tool| tool.source().to_owned());
-        let rejected = standing.restored.map(|restored| Problem::TemplateKeepsValues { run: restored.run, source });
+        let rejected =
+            standing.restored.as_ref().map(|restored| Problem::TemplateKeepsValues { run: restored.run, source });
         lost.map(|run| Problem::EarlierValuesLost { run }).into_iter().chain(rejected).collect()
     }
 }

@@ -13,14 +13,14 @@ use crate::core::record::evidence::problem::{MAX_LISTED_PODS, NamedPod, Problem}
 use crate::core::record::journal::OomKill;
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::core::rollout::run_result::{PodResult, RunResult};
-use crate::core::rollout::undo::Undo;
+use crate::core::rollout::run_result::{PodResult, RunEnd, RunResult};
 
-impl RunResult {
-    /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
-    pub(crate) fn apply_final_check(&mut self, check: FinalCheck, allow_unhealthy: bool) {
+impl RunEnd {
+    /// With the outcome and the pods that the check confirms. `allow_unhealthy` is the run's `--allow-unhealthy`.
+    #[must_use]
+    pub(crate) fn checked(mut self, check: &FinalCheck, allow_unhealthy: bool) -> Self {
         let is_reached = matches!(self.outcome, Outcome::Done(_) | Outcome::Partial(_));
-        match &check {
+        match check {
             FinalCheck::Unknown { .. } if is_reached => self.outcome = Outcome::Unknown,
             FinalCheck::WorkloadGone if is_reached && self.conclusion.is_validated() => {
                 self.outcome = Outcome::Unconfirmed;
@@ -28,22 +28,14 @@ impl RunResult {
             FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone => {}
             FinalCheck::Read { with_values, problems, .. } => {
                 for problem in problems {
-                    self.apply_problem(problem, *with_values, allow_unhealthy);
+                    self.add_problem(problem, *with_values, allow_unhealthy);
                 }
             }
         }
-        self.final_check = Some(check);
+        self
     }
 
-    /// Adds what a requested rollback has left, as the final check has read it.
-    pub(crate) fn apply_undo(&mut self, undo: &Undo) {
-        self.other_decreases = undo.decreases_beside(&undo.restored_values());
-        if self.outcome == Outcome::Done(Goal::Undone) && !undo.unremovable_values().is_empty() {
-            self.outcome = Outcome::Partial(Goal::Undone);
-        }
-    }
-
-    fn apply_problem(&mut self, problem: &Problem, with_values: usize, allow_unhealthy: bool) {
+    fn add_problem(&mut self, problem: &Problem, with_values: usize, allow_unhealthy: bool) {
         let has_failed = matches!(self.outcome, Outcome::Failed | Outcome::StartupInconclusive(Goal::Undone));
         let is_news = match problem {
             Problem::Unready { pods } => {
@@ -113,7 +105,9 @@ impl RunResult {
         }));
         is_news
     }
+}
 
+impl RunResult {
     /// The OOM kills and the findings that the rest of the result does not have, one sentence each without its period.
     pub(crate) fn final_notes(&self) -> Vec<String> {
         // `adopt` has warned of them before its prompt.

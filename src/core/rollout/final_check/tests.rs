@@ -37,7 +37,7 @@ fn pod(index: usize, values: &str) -> PodView {
 
 fn problems(outcome: RunOutcome, template: &str, pods: &[PodView]) -> Vec<String> {
     let workload = workload(template);
-    let check = FinalCheck::of(&ended(outcome), &workload, pods.iter(), Timestamp::UNIX_EPOCH);
+    let check = FinalCheck::of(&WorkloadFacts::of(&workload, pods, &ended(outcome)), Timestamp::UNIX_EPOCH);
     check.problems().iter().map(ToString::to_string).collect()
 }
 
@@ -117,7 +117,8 @@ fn a_release_after_a_rollback_may_keep_some_of_the_values() {
     let mut record = ended(undone());
     record.run.as_mut().unwrap().started.target = containers(&[("app", "requests.cpu=250m,limits.memory=1Gi")]);
     let keeps = |values: &str| {
-        FinalCheck::of(&record, &workload(values), [pod(2, values)].iter(), Timestamp::UNIX_EPOCH).keeps_values()
+        FinalCheck::of(&WorkloadFacts::of(&workload(values), &[pod(2, values)], &record), Timestamp::UNIX_EPOCH)
+            .keeps_values()
     };
     assert!(keeps("requests.cpu=250m,limits.memory=1Gi"));
     assert!(!keeps("requests.cpu=10m,limits.memory=1Gi"));
@@ -155,7 +156,7 @@ fn a_rollback_is_not_complete_while_an_update_brings_the_values_back(
     let is_paused = update_scope != UpdateScope::All;
     let workload = WorkloadView { template_hash: Some("new".into()), is_paused, update_scope, ..workload(NEW) };
     let pods = [PodView { template_hash: Some("old".into()), ..pod(1, OLD) }];
-    let check = FinalCheck::of(&ended(undone()), &workload, pods.iter(), Timestamp::UNIX_EPOCH);
+    let check = FinalCheck::of(&WorkloadFacts::of(&workload, &pods, &ended(undone())), Timestamp::UNIX_EPOCH);
     assert_eq!(check.problems().contains(&Problem::UpdateBringsValues), expected);
 }
 
@@ -190,9 +191,10 @@ fn only_new_pods_can_end_a_problem_after_a_deploy(
     let pod = of_pod.map(|hash| PodView { template_hash: Some(hash.into()), ready_since: None, ..pod(0, NEW) });
     let record = ended(RunOutcome::Persisted);
 
-    let live = Live::of(&after, pod.iter(), Timestamp::UNIX_EPOCH);
-    assert!(live.after_deploy(&record, &after.template, false).is_some());
-    assert_eq!(live.may_recover(&before, &record, &after.template, false), want);
+    let facts = WorkloadFacts::of(&after, &pod, &record);
+    let live = Live::of(&facts, Timestamp::UNIX_EPOCH);
+    assert!(live.after_deploy(&after.template, false).is_some());
+    assert_eq!(live.may_recover(&before, &after.template, false), want);
 }
 
 #[rstest]

@@ -22,7 +22,7 @@ use crate::core::record::run::outcome::{Conclusion, RunOutcome};
 use crate::core::record::run::pod_state::PodState;
 use crate::core::rollout::event::PodEvent;
 use crate::core::rollout::observation::Observation;
-use crate::core::rollout::run_result::{PodResult, RunResult};
+use crate::core::rollout::run_result::{PodResult, RunEnd};
 use crate::core::rollout::wait_reason::WaitingOn;
 
 /// An inspection uses only the blockers of the next patches.
@@ -39,8 +39,8 @@ pub struct RunInspection {
     pub ready_since: BTreeMap<PodUid, Timestamp>,
     /// The run's current wait; `None` if there is none or the run has ended.
     pub waiting: Option<WaitingOn>,
-    /// The result, once the run has ended.
-    pub result: Option<RunResult>,
+    /// Set once the run has ended.
+    pub end: Option<RunEnd>,
 }
 
 /// Inspects a run of this record. `ready_since` comes from the previous call for the same run.
@@ -105,14 +105,14 @@ pub(crate) fn inspect_run(
         // For a ready pod, use the time at which its step was recorded as at target.
         recorded.ready_at_target.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
-    let result = outcome
+    let end = outcome
         .map(|(outcome, at)| as_of_end(result(&rollout, &Conclusion::Ended(outcome), observation), at, observation));
     RunInspection {
         pods: rollout.run.pods.iter().map(|(uid, pod)| (uid.clone(), event(&rollout, uid, pod, observation))).collect(),
         since: touched().map(|(uid, recorded, pod)| (uid.clone(), since(recorded, pod))).collect(),
         ready_since: touched().filter_map(|(uid, _, pod)| Some((uid.clone(), wall(ready_time(pod)?)))).collect(),
         waiting,
-        result,
+        end,
     }
 }
 
@@ -132,7 +132,7 @@ fn with_fallback_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> Waiting
 
 /// The result as it was when the run ended at `at`: omits pods created later, and after a complete rollback reports
 /// deleted pods as restored.
-fn as_of_end(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
+fn as_of_end(mut result: RunEnd, at: Timestamp, observation: &Observation<'_>) -> RunEnd {
     let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
     result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
     // If all of them are gone, they may have been replaced before the rollback, by pods with any values.
@@ -287,9 +287,9 @@ mod tests {
         }
     }
 
-    fn inspect_once(run: &Run, pod: PodView) -> (PodState, Option<WaitingOn>, Option<RunResult>) {
+    fn inspect_once(run: &Run, pod: PodView) -> (PodState, Option<WaitingOn>, Option<RunEnd>) {
         let inspection = inspect_at(run, pod, 100, &BTreeMap::new());
-        (inspection.pods[&PodUid::new("pod-uid-0")].state, inspection.waiting, inspection.result)
+        (inspection.pods[&PodUid::new("pod-uid-0")].state, inspection.waiting, inspection.end)
     }
 
     fn inspect_at(run: &Run, pod: PodView, second: u64, ready_since: &BTreeMap<PodUid, Timestamp>) -> RunInspection {

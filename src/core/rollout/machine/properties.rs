@@ -189,7 +189,7 @@ impl FakeCluster {
         in_memory.last_entry_at = Timestamp::UNIX_EPOCH;
         replayed.last_entry_at = Timestamp::UNIX_EPOCH;
         assert_eq!(in_memory, replayed);
-        self.conclusion = output.conclusion;
+        self.conclusion = output.end.map(|end| end.conclusion);
         self.process = Some(output.rollout);
         self.assert_invariants();
     }
@@ -445,5 +445,5 @@ fn no_timeout_expires_while_disconnected() {
     };
     let output = reconcile(rollout, &observation);
     assert_eq!(output.effects, []);
-    assert_eq!(output.conclusion, None);
+    assert_eq!(output.end, None);
 }

@@ -37,6 +37,7 @@ use crate::core::rollout::effect::Effect;
 use crate::core::rollout::event::{Event, PodEvent};
 use crate::core::rollout::machine::figures::FigurePreview;
 use crate::core::rollout::observation::Observation;
+use crate::core::rollout::run_result::RunEnd;
 use crate::core::rollout::wait_reason::WaitingOn;
 
 /// A run driven by this process: its recorded state plus the state of each pod.
@@ -108,7 +109,7 @@ pub struct ReconcileOutput {
     /// The time until the next deadline.
     pub wake_after: Option<std::time::Duration>,
     /// The run is over, or this process stops here.
-    pub conclusion: Option<Conclusion>,
+    pub end: Option<Box<RunEnd>>,
 }
 
 /// Reconciles once: returns the next rollout and the effects to perform.
@@ -142,17 +143,14 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     let deadlines = rollout.counts.deadline.into_iter().chain(out.deadlines.next());
     let next_deadline = deadlines.filter(|deadline| *deadline > observation.connected_now).min();
     let effects = out.take_effects(blockers.by_budget);
-    let conclusion = match &rollout.process {
-        ProcessState::Finished(conclusion) => Some(conclusion.clone()),
+    let end = match &rollout.process {
+        ProcessState::Finished(conclusion) => Some(Box::new(result(&rollout, conclusion, observation))),
         ProcessState::Running | ProcessState::AwaitingPersistence | ProcessState::Stopping { .. } => None,
     };
-    if let Some(conclusion) = &conclusion {
-        out.events.push(Event::Result(Box::new(result(&rollout, conclusion, observation))));
-    }
     let wake_after = next_deadline
-        .filter(|_| conclusion.is_none() && observation.outage.is_none())
+        .filter(|_| end.is_none() && observation.outage.is_none())
         .map(|deadline| deadline.since(observation.connected_now));
-    ReconcileOutput { rollout, effects, events: out.events, waiting, wake_after, conclusion }
+    ReconcileOutput { rollout, effects, events: out.events, waiting, wake_after, end }
 }
 
 impl Rollout {

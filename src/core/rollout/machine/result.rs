@@ -1,4 +1,4 @@
-//! Construction of the final result: pod states, the values that new pods get and the exit code.
+//! Construction of the end of a run: pod states, the values that new pods get and the exit code.
 
 use std::sync::Arc;
 
@@ -28,12 +28,11 @@ use crate::core::record::run::policy::OnDeferred;
 use crate::core::record::startup::StartupCheck;
 use crate::core::rollout::control::ControlAction;
 use crate::core::rollout::effect::Effect;
-use crate::core::rollout::event::Event;
 use crate::core::rollout::machine::health::reverts::describe_manager;
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::outcome::{Goal, Outcome};
-use crate::core::rollout::run_result::{OldValues, PodResult, RunResult};
+use crate::core::rollout::run_result::{OldValues, PodResult, RunEnd};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -42,7 +41,7 @@ pub(crate) fn stopped_result(
     stop: StopReason,
     may_be_held: bool,
     observation: &Observation<'_>,
-) -> RunResult {
+) -> RunEnd {
     let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
     let mut result = result(rollout, &Conclusion::Stopped(stop), observation);
     result.holds_workload = may_be_held && !has_lost_lease;
@@ -53,7 +52,7 @@ pub(crate) fn stopped_result(
     result
 }
 
-pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> RunResult {
+pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> RunEnd {
     let validated = conclusion.is_validated();
     let pods = pod_results(rollout, validated, observation);
     let (old_values, template_values) = restored_and_template_values(rollout, conclusion, &pods, observation);
@@ -70,7 +69,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     let contradiction = unready.map(|pods| Problem::Unready { pods });
     let check_scope = CheckScope::of_run(&rollout.run);
     let owner = observation.workload.owner();
-    RunResult {
+    RunEnd {
         conclusion: conclusion.clone(),
         outcome: outcome(rollout, conclusion, &pods, contradiction.is_some()),
         workload: rollout.workload.clone(),
@@ -82,13 +81,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         startup_untested: validated && !check_scope.explains_startup() && is_startup_untested(rollout, observation),
         check_scope,
         owner,
-        remaining_edit: None,
-        check_time: None,
-        other_decreases: Vec::new(),
         still_unwell: if validated { rollout.uncured_pods() } else { Vec::new() },
         unready_before_rollback: rollout.unwatched_pods(observation),
         is_overtaken: observation.workload.view().is_some_and(|view| is_raised_since_confirmation(&rollout.run, view)),
-        next: Vec::new(),
         new_pod_values,
         old_values,
         template_restored: rollout.adopting.is_restored,
@@ -96,7 +91,6 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         restored_persistence: restored_policy.map_or_default(|policy| policy.request.target.clone()),
         preempted: rollout.run.preempted.clone(),
         oom_kills: rollout.kills_to_report(),
-        final_check: None,
         contradiction,
         is_in_template: observation.workload.view().is_some_and(|view| view.new_pods_have(&rollout.run.started.target)),
         has_several_containers: observation.workload.view().is_some_and(|view| view.template.len() > 1),
@@ -229,8 +223,8 @@ fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool
         && first_pod.is_some_and(|(pod, baseline)| startup::is_untested(target, &old_template, baseline, pod))
 }
 
-/// Adds the preempted pods to the final entry and event. They are counted last, when no more preemptions can occur.
-pub(crate) fn add_preempted(effects: &mut [Effect], events: &mut [Event], pods: &[String]) {
+/// Adds the preempted pods to the final entry and to the end. They are counted last, when no more preemptions can occur.
+pub(crate) fn add_preempted(effects: &mut [Effect], end: &mut RunEnd, pods: &[String]) {
     for effect in effects {
         let Effect::Record(entries) = effect else { continue };
         for entry in entries {
@@ -239,12 +233,8 @@ pub(crate) fn add_preempted(effects: &mut [Effect], events: &mut [Event], pods: 
             }
         }
     }
-    for event in events {
-        if let Event::Result(result) = event {
-            result.preempted.retain(|pod| !pods.contains(pod));
-            result.preempted.extend(pods.iter().cloned());
-        }
-    }
+    end.preempted.retain(|pod| !pods.contains(pod));
+    end.preempted.extend(pods.iter().cloned());
 }
 
 /// The template's values, including this run's writes that the cached workload does not show yet.

@@ -6,23 +6,15 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::{Facts, Standing, is_on_pod};
+use crate::core::record::standing::{Standing, is_on_pod};
 use crate::core::rollout::observation::Observation;
 
 impl Rollout {
     /// Which values stand if the run ends with this outcome.
     pub(super) fn standing(&self, outcome: &RunOutcome, observation: &Observation<'_>) -> Standing {
         let own = RunSummary { outcome: outcome.clone(), ..self.run.summary(self.run.started.run, observation.now) };
-        let (runs, template) = ([&self.history.runs[..], &[own]].concat(), current_template(self, observation));
         let pods = observation.pods.values().filter(|pod| pod.is_live()).collect::<Vec<_>>();
-        Standing::of_facts(&Facts {
-            runs: &runs,
-            unfinished: None,
-            history: &self.history,
-            revisions: &[],
-            template: &template,
-            pods: &pods,
-        })
+        Standing::after_run(own, &self.history, &current_template(self, observation), &pods)
     }
 
     /// The run's target, and the other values that stand with it and that the pods have.

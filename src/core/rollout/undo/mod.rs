@@ -43,7 +43,7 @@ use crate::core::record::journal::{PodDisposition, Run};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::standing::timeline::{Change, Changes, Cut, ReplacedEdits, UndoProgress};
 use crate::core::record::standing::within_limits;
-use crate::core::record::standing::{Standing, lowered};
+use crate::core::record::standing::{Standing, WorkloadFacts, lowered};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Undo {
@@ -86,20 +86,13 @@ struct Situation<'a> {
     standing: &'a Standing,
     workload: &'a WorkloadView,
     /// Its replicas.
-    pods: Vec<&'a PodView>,
+    pods: &'a [&'a PodView],
 }
 
 impl Undo {
-    /// `pods` may include pods of other workloads.
-    pub(crate) fn of<'a>(
-        last_run: Option<&'a Run>,
-        standing: &'a Standing,
-        workload: &'a WorkloadView,
-        pods: impl Iterator<Item = &'a PodView>,
-        now: Timestamp,
-    ) -> Self {
-        let pods = pods.filter(|pod| workload.has_replica(pod)).collect();
-        let situation = Situation { last_run, standing, workload, pods };
+    pub(crate) fn of(facts: &WorkloadFacts<'_>, now: Timestamp) -> Self {
+        let (workload, standing, last_run) = (facts.workload, facts.standing(), facts.record.run.as_ref());
+        let situation = Situation { last_run, standing, workload, pods: &facts.replicas };
         let change = situation.last_change(now);
         let obstacle = change.and_then(|change| situation.obstacle(change));
         let is_traceless = change.is_none_or(|change| situation.is_traceless(change));
@@ -235,7 +228,7 @@ impl<'a> Situation<'a> {
         }
 
         let Some(run) = self.last_run.filter(|_| !self.is_overtaken()) else { return Rollback::Nothing };
-        // A run leaves a pod alone once another client has changed any of its values.
+        // A run leaves a pod alone once another client has changed any of the run's values.
         let mut recorded = unrestored.iter().filter_map(|pod| run.pods.get(&pod.uid));
         if recorded.any(|pod| pod.disposition == PodDisposition::Foreign)
             && change.is_some_and(|change| self.has(change))

@@ -16,6 +16,21 @@ use crate::core::record::standing::timeline::{Author, ChangedValue, ValueTimelin
 use crate::core::rollout::control::ControlError;
 use crate::core::rollout::final_check::rollback::with_current_pods;
 
+/// The values to which `--to-run` returns.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Destination {
+    After(u32),
+    /// For `--to-run 0`: the oldest run that the record still has.
+    Before(u32),
+}
+
+impl Destination {
+    pub(crate) fn of(number: u32, record: &Record) -> Self {
+        let oldest = record.all_runs().first().map_or(1, |run| run.started.run);
+        if number == 0 { Self::Before(oldest) } else { Self::After(number) }
+    }
+}
+
 pub(crate) struct ReturnToRun<'a> {
     /// Zero for the time before the first recorded run.
     pub number: u32,
@@ -47,7 +62,7 @@ impl ReturnToRun<'_> {
         let change = Change { by, since: None, values, run: None, progress: UndoProgress::NotBegun };
         let added = change.added_values();
         if change.new_values().is_empty() && added.is_empty() {
-            return Err(ControlError::AlreadyAt { run: number });
+            return Err(ControlError::AlreadyAt(Destination::of(number, record)));
         }
         if change.new_values().is_empty() {
             return Err(ControlError::Blocked(Box::new(Obstacle::Irreversible { by, added })));

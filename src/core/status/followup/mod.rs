@@ -51,7 +51,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::record::journal::Record;
 pub(crate) use crate::core::record::standing::timeline::Cut;
 use crate::core::record::standing::timeline::{Author, ValueTimelines};
-use crate::core::record::standing::{Standing, is_on_pod};
+use crate::core::record::standing::{WorkloadFacts, is_on_pod};
 use crate::core::rollout::undo::Undo;
 
 /// How much of the time before a run is compared with. It has every weekly peak.
@@ -101,12 +101,12 @@ pub(crate) struct FollowUp {
 }
 
 impl ChangedWorkload {
-    /// `pods` may include pods of other workloads.
     pub(crate) fn of(record: &Record, workload: &WorkloadView, pods: &[PodView], now: Timestamp) -> Self {
-        let standing = Standing::of(record, Some(workload), pods.iter());
+        let facts = WorkloadFacts::of(workload, pods, record);
         let runs = record.all_runs();
-        let undo = Undo::of(record.run.as_ref(), &standing, workload, pods.iter(), now);
-        let pods = pods.iter().filter(|pod| workload.owns(pod)).cloned().collect::<Vec<_>>();
+        let undo = Undo::of(&facts, now);
+        let pods = facts.pods.iter().copied().cloned().collect::<Vec<_>>();
+        let standing = facts.into_standing();
         let mut cuts = standing.cuts(now);
         // With `OnDelete` or a partition, a release may have reached no pod.
         cuts.retain(|cut| cut.by != Author::Release || pods.iter().any(|pod| is_on_pod(pod, &cut.setting())));

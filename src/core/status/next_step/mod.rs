@@ -18,6 +18,7 @@ mod result;
 mod state;
 
 pub(crate) use self::keeping::admission_objection;
+pub(crate) use self::result::Aftermath;
 pub(crate) use self::state::{CurrentState, Observed};
 use super::remedy::Remedy;
 use crate::core::model::suggestion::{Suggestion, command};
@@ -25,7 +26,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::record::journal::Run;
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::StopReason;
-use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::run_result::RunEnd;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum NextStep {
@@ -124,7 +125,7 @@ impl Next {
     }
 
     /// For a process that may have been unable to record why it has stopped.
-    pub(crate) fn after_stop(result: &RunResult, reason: &StopReason) -> Self {
+    fn after_stop(result: &RunEnd, reason: &StopReason) -> Self {
         let workload = &result.workload;
         if matches!(reason, StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. }) {
             return NextStep::Watch(command("status -w", workload)).into();

@@ -15,7 +15,7 @@ use crate::core::record::evidence::recheck::objecting;
 use crate::core::record::journal::{Record, Run};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::remedy::{Diagnosis, Remedy, RemedyFacts};
@@ -45,22 +45,17 @@ pub(crate) struct CurrentState<'a> {
 }
 
 impl<'a> CurrentState<'a> {
-    /// `pods` may include pods of other workloads.
     pub(crate) fn of(observed: Observed<'a>, pods: impl IntoIterator<Item = &'a PodView>) -> Self {
         let Observed { workload, record, reports, now, .. } = observed;
-        let mut pods = pods.into_iter().filter(|pod| workload.owns(pod)).collect::<Vec<_>>();
-        // A step may name the first pod, so it must not depend on the order in which a view has read them.
-        pods.sort_by_key(|pod| &pod.name);
-
-        let standing = Standing::of(record, Some(workload), pods.iter().copied());
-        let subject = Subject { workload: Some(workload), pods: &pods, reports, now };
+        let facts = WorkloadFacts::of(workload, pods, record);
+        let subject = Subject { workload: Some(workload), pods: &facts.pods, reports, now };
         Self {
             observed,
-            check: FinalCheck::of(record, workload, pods.iter().copied(), now),
-            undo: Undo::of(record.run.as_ref(), &standing, workload, pods.iter().copied(), now),
-            troubles: subject.troubles(record, &standing.cuts(now)),
-            standing,
-            pods,
+            check: FinalCheck::of(&facts, now),
+            undo: Undo::of(&facts, now),
+            troubles: subject.troubles(record, &facts.standing().cuts(now)),
+            pods: facts.pods.clone(),
+            standing: facts.into_standing(),
         }
     }
 

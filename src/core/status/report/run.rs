@@ -18,8 +18,8 @@ use crate::core::record::evidence::scope::CheckScope;
 use crate::core::record::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::record::lease::LeaseHolder;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::Standing;
 use crate::core::record::standing::timeline::ValueTimelines;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::undo::Undo;
 use crate::core::status::followup::{FollowUp, Held};
@@ -172,8 +172,10 @@ pub(crate) enum RollbackOption {
 impl ReportInputs<'_> {
     pub(super) fn timelines(&self) -> ValueTimelines {
         let standing = match self.live {
-            LiveWorkload::Present { workload, pods } => Standing::of(self.record, Some(workload), pods.values()),
-            LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Standing::of(self.record, None, [].iter()),
+            LiveWorkload::Present { workload, pods } => {
+                WorkloadFacts::of(workload, pods.values(), self.record).into_standing()
+            }
+            LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Standing::of_record_alone(self.record),
         };
         standing.timelines
     }
@@ -216,7 +218,9 @@ impl RunReport {
         let series = measurements_by_evaluator(&history_entry.summary.steps);
         let mut gaps = analysis_gaps(&history_entry, &series);
         let final_check = detailed.map(|_| match inputs.live {
-            LiveWorkload::Present { workload, pods } => FinalCheck::of(inputs.record, workload, pods.values(), now),
+            LiveWorkload::Present { workload, pods } => {
+                FinalCheck::of(&WorkloadFacts::of(workload, pods.values(), inputs.record), now)
+            }
             LiveWorkload::Gone => FinalCheck::WorkloadGone,
             LiveWorkload::Unreadable(reason) => FinalCheck::Unknown { reason: reason.clone() },
         });
@@ -386,7 +390,7 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };
-    let standing = Standing::of(inputs.record, Some(workload), pods.values());
+    let standing = WorkloadFacts::of(workload, pods.values(), inputs.record).into_standing();
     let template_values =
         standing.pod_only.replacements(&standing.values().settings().chain(run.started.target.settings()).collect());
 
@@ -408,7 +412,7 @@ fn rollback_option(
 ) -> RollbackOption {
     let last = inputs.record.run.as_ref();
     let undo = if let LiveWorkload::Present { workload, pods } = inputs.live {
-        Some(Undo::of(last, &Standing::of(inputs.record, Some(workload), pods.values()), workload, pods.values(), now))
+        Some(Undo::of(&WorkloadFacts::of(workload, pods.values(), inputs.record), now))
     } else {
         None
     };

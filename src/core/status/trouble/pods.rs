@@ -1,10 +1,9 @@
 //! The findings about the pods that exist.
 
 use crate::core::analysis::cpu_limit::CpuSample;
-use std::time::Duration;
 
 use super::{RECENT, START, Subject, TroubleCause, TroubleKind};
-use crate::core::base::time::elapsed;
+use crate::core::model::pod::crash_loop::keeps_restarting;
 use crate::core::model::pod::current_usage::is_near_limit;
 use crate::core::model::pod::resize::applied_resources;
 use crate::core::model::pod::stalled_resize::StalledResize;
@@ -13,20 +12,6 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::record::evidence::last_kill::{LastKill, LimitAtKill};
 use crate::core::record::journal::RunSummary;
 use crate::core::status::reports::Probe;
-
-/// From this many restarts, a container may be restarting again and again.
-const MANY_RESTARTS: u32 = 3;
-
-/// Restarts that are further apart on average are no loop.
-const MAX_RESTART_INTERVAL: Duration = Duration::from_hours(6);
-
-const SHORT_RUN: Duration = Duration::from_hours(1);
-
-/// The kubelet forgets its backoff once a container has run for this long.
-const STABLE: Duration = Duration::from_mins(10);
-
-/// The kubelet waits at least this long only before a container's third start in a row.
-const BACKOFF: Duration = Duration::from_secs(10);
 
 impl Subject<'_> {
     pub(super) fn failures(&self, pod: &PodView, runs: &[RunSummary]) -> Vec<TroubleKind> {
@@ -77,7 +62,7 @@ impl Subject<'_> {
                 Some(TroubleKind::NotRunning { container, reason: exit.reason.clone() })
             }
             ContainerState::Terminated(_) | ContainerState::Running { .. } | ContainerState::Unknown => {
-                self.keeps_restarting(pod, view).then_some(TroubleKind::Restarting { container })
+                keeps_restarting(pod, view, self.now).then_some(TroubleKind::Restarting { container })
             }
         }
     }
@@ -89,31 +74,6 @@ impl Subject<'_> {
             && pod.is_live()
             && !pod.is_ready()
             && pod.containers.values().all(|view| view.restart_count == 0)
-    }
-
-    /// It ends once the container has run for twice as long as it did on average, or is ready after a resize.
-    fn keeps_restarting(&self, pod: &PodView, view: &ContainerView) -> bool {
-        let is_repeated = view.restart_count >= MANY_RESTARTS && view.role != ContainerRole::Init;
-        let Some(exit) = view.last_termination().filter(|_| is_repeated) else { return false };
-        let Some(exited_at) = exit.finished_at else { return false };
-        // The kubelet may still end a container that has failed its probe before the resize.
-        if pod.is_ready() && pod.resized_at >= exit.started_at.or(Some(exited_at)) {
-            return false;
-        }
-
-        // The reason is unknown after a reboot of the node, which delays a start too.
-        let has_backoff = matches!(view.state, ContainerState::Running { since: Some(since), .. }
-            if elapsed(exited_at, since) >= BACKOFF && &*exit.reason != "Unknown");
-        let interval = elapsed(pod.created_at.unwrap_or(exited_at), exited_at) / view.restart_count;
-        let last_run = exit.started_at.map(|started_at| elapsed(started_at, exited_at));
-        if interval <= MAX_RESTART_INTERVAL {
-            self.is_within(STABLE.max(interval * 2), Some(exited_at))
-        } else if let Some(last_run) = last_run.filter(|length| *length <= SHORT_RUN) {
-            // The average of an old pod hides a loop that has just begun.
-            self.is_within(STABLE.max(last_run * 2), Some(exited_at))
-        } else {
-            has_backoff && self.is_within(STABLE, Some(exited_at))
-        }
     }
 
     /// The findings about the amounts of a pod that may be healthy.

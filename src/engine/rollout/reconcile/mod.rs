@@ -44,7 +44,7 @@ use crate::core::rollout::adopt::AdoptionResponse;
 use crate::core::rollout::event::Event;
 use crate::core::rollout::machine::{ReconcileOutput, Rollout, add_preempted, reconcile, stopped_result};
 use crate::core::rollout::observation::{CompletedQuery, Observation};
-use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::run_result::RunEnd;
 use crate::core::rollout::wait_reason::{WaitReason, WaitingOn};
 use crate::engine::journal::Journal;
 use crate::engine::lease::{HeldLease, RenewResult};
@@ -164,7 +164,7 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
     journal: &mut Journal,
     lease: HeldLease,
     report: RunEventSink<'_>,
-) -> Result<(RunResult, Option<HeldLease>), EngineError> {
+) -> Result<(RunEnd, Option<HeldLease>), EngineError> {
     let mut state = ReconcileLoop::new(runner, request, listing, lease);
     loop {
         state.wait(journal).await;
@@ -195,7 +195,7 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
         let observed = Observation { changed: changed.as_ref(), ..state.take_observation(connected) };
         let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
-        let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
+        let ReconcileOutput { rollout: next, mut effects, events, waiting, wake_after, mut end } = output;
         rollout = next;
         if let Some(in_flight) = runner.in_flight {
             in_flight.set(&state.reference, rollout.in_flight());
@@ -204,20 +204,19 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
         if let Some(evictor) = runner.evictor.filter(|_| rollout.run.is_rolling_back()) {
             evictor.cancel_all();
         }
-        if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
+        if let Some((preemptions, end)) = state.preemptions.as_mut().zip(end.as_mut()).filter(|_| connected) {
             let refresh = preemptions.refresh(runner.cluster, &state.reference.namespace);
             let pods = state.shutdown.within(WRITE_GRACE, refresh).await.unwrap_or_default();
-            add_preempted(&mut effects, &mut events, &pods);
+            add_preempted(&mut effects, end, &pods);
         }
         if !state.perform(effects, journal, report).await? {
             continue;
         }
         for event in events {
-            match event {
-                // Always the last event. The runner reports it.
-                Event::Result(result) => return Ok((*result, Some(state.lease))),
-                event => report(runner.clock.now(), &event),
-            }
+            report(runner.clock.now(), &event);
+        }
+        if let Some(end) = end {
+            return Ok((*end, Some(state.lease)));
         }
         state.report_wait(waiting, report);
         state.wake_at = wake_after.map(|wait| Instant::now() + wait);

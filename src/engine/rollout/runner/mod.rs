@@ -9,10 +9,8 @@ use tokio::time::Instant;
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::reconcile::run_reconcile_loop;
 use super::request::{RunRequest, Runner};
-use crate::core::model::suggestion::add_helm_upgrade;
 use crate::core::record::lease::LeaseHolder;
-use crate::core::record::run::cause::Cause;
-use crate::core::status::next_step::{CurrentState, Next, Observed};
+use crate::core::status::next_step::{Aftermath, CurrentState, Observed};
 use crate::core::status::reports::Reports;
 
 use super::{STOP_GRACE, WRITE_GRACE};
@@ -30,7 +28,7 @@ use crate::core::rollout::event::{Event, IneligiblePod, ResumedStep, Started};
 use crate::core::rollout::final_check::FinalCheck;
 use crate::core::rollout::intent::{Declined, RunIntent};
 use crate::core::rollout::machine::{FACTS_LIFETIME, Rollout};
-use crate::core::rollout::run_result::RunResult;
+use crate::core::rollout::run_result::{RunEnd, RunResult};
 use crate::core::rollout::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
@@ -128,72 +126,58 @@ impl<S: Store + Sync> Runner<'_, S> {
             .with_history(&journal.record)
             .guarded(&request.hazards, is_resumed, is_preflight_fresh)
             .showing_figures(self.in_flight.is_none());
-        let (mut result, lease) =
-            run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
-        if let Conclusion::Stopped(reason) = &result.conclusion {
-            result.next = Next::after_stop(&result, reason).commands();
+        let (end, lease) = run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
+        let result = if let Conclusion::Stopped(reason) = end.conclusion.clone() {
+            RunResult::of_stopped(end, &reason)
         } else {
             delete_orphaned_requests();
-            Box::pin(self.check_result(&mut result, &request.intent, &journal, was_held, report)).await;
+            Box::pin(self.check_end(end, &request.intent, &journal, was_held)).await?
+        };
+
+        if let Some(message) = result.shortfall.clone() {
+            report(self.clock.now(), &Event::Notice { level: Level::Warning, message: message.into() });
         }
         report(self.clock.now(), &Event::Result(Box::new(result.clone())));
         Ok((result, lease))
     }
 
-    /// Reads the workload and its pods again, and corrects the result by what they show and by what was requested.
-    async fn check_result(
+    /// Reads the workload and its pods again.
+    async fn check_end(
         &self,
-        result: &mut RunResult,
+        end: RunEnd,
         intent: &RunIntent,
         journal: &Journal,
         was_held: bool,
-        report: RunEventSink<'_>,
-    ) {
+    ) -> Result<RunResult, RunError> {
         let record = &journal.record;
-        let Some(run) = &record.run else { return };
-        let allow_unhealthy = run.started.policy.allow_unhealthy;
-        let holder = &LeaseHolder::Vacant;
+        let run = record.run.as_ref().ok_or(RunError::NoRun)?;
+
         let live = self.shutdown.within(WRITE_GRACE, final_check::read_after_run(self.cluster, &journal.owner)).await;
-
-        match live.unwrap_or_else(|_| Err(FinalCheck::Unknown { reason: "the command had to stop first".to_owned() })) {
-            Ok((workload, pods)) => {
-                let reports = &Reports::default();
-                let observed = Observed {
-                    workload: &workload,
-                    record,
-                    holder,
-                    reports,
-                    server_minor: self.server_minor,
-                    now: self.clock.now(),
-                };
-                let state = CurrentState::of(observed, &pods);
-                let check = state.check.clone();
-                result.apply_final_check(
-                    if was_held { check.expecting_release(&workload) } else { check },
-                    allow_unhealthy,
-                );
-                if matches!(result.conclusion.cause(), Some(Cause::Requested { .. })) {
-                    result.apply_undo(&state.undo);
-                }
-
-                let facts = self.shutdown.within(WRITE_GRACE, next_step::remedy_facts(self.cluster, &state)).await;
-                let next = state.next_step(&facts.unwrap_or_default());
-                result.apply_next(&next, run, &state.standing);
-                if let Some(upgrade) = next_step::helm_upgrade(self.cluster, &state, &next).await {
-                    add_helm_upgrade(&mut result.next, &upgrade);
-                }
-            }
+        let live =
+            live.unwrap_or_else(|_| Err(FinalCheck::Unknown { reason: "the command had to stop first".to_owned() }));
+        let (workload, pods) = match live {
+            Ok(live) => live,
             Err(check) => {
-                if check != FinalCheck::WorkloadGone {
-                    result.next = Next::of_record(&result.workload, run, holder).commands();
-                }
-                result.apply_final_check(check, allow_unhealthy);
+                let aftermath = Aftermath::without_workload(check, &end.workload, run);
+                return Ok(RunResult::of(end, run, aftermath, Some(intent)));
             }
-        }
+        };
 
-        if let Some(message) = intent.apply_to(result, &run.started) {
-            report(self.clock.now(), &Event::Notice { level: Level::Warning, message: message.into() });
-        }
+        let observed = Observed {
+            workload: &workload,
+            record,
+            holder: &LeaseHolder::Vacant,
+            reports: &Reports::default(),
+            server_minor: self.server_minor,
+            now: self.clock.now(),
+        };
+        let state = CurrentState::of(observed, &pods);
+        let check = if was_held { state.check.clone().expecting_release(&workload) } else { state.check.clone() };
+
+        let facts = self.shutdown.within(WRITE_GRACE, next_step::remedy_facts(self.cluster, &state)).await;
+        let next = state.next_step(&facts.unwrap_or_default());
+        let helm_upgrade = next_step::helm_upgrade(self.cluster, &state, &next).await;
+        Ok(RunResult::of(end, run, Aftermath { check, state: Some(&state), next, helm_upgrade }, Some(intent)))
     }
 
     /// Records the request, reads the pods and reports the start.

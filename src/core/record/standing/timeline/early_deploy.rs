@@ -18,7 +18,7 @@ use super::retained::RetainedRuns;
 use crate::core::model::resources::{ContainerResources, Setting, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::Record;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::WorkloadFacts;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EarlyDeploy {
@@ -55,7 +55,7 @@ impl EarlyDeploy {
             return None;
         }
 
-        let timelines = Standing::of(record, Some(workload), [].iter()).timelines;
+        let timelines = WorkloadFacts::without_pods(workload, record).into_standing().timelines;
         let mut is_released = false;
         let mut replaced = ContainerResources::new();
         for Setting { slot, amount } in values.settings() {

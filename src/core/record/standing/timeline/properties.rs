@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::story::{Story, slot};
 use super::*;
 use crate::core::record::journal::Record;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 
 const VERBS: &[&str] = &[
     "run",
@@ -43,7 +43,7 @@ fn story_of(events: &[(&str, u64)]) -> Story {
 fn without_compaction(story: &Story) -> Standing {
     let runs = story.earlier_runs.clone();
     let compacted = CompactedHistory { runs, timelines: ValueTimelines::default(), ..story.record.compacted.clone() };
-    Standing::of(&Record { compacted, ..story.record.clone() }, Some(&story.workload), [story.pod()].iter())
+    WorkloadFacts::of(&story.workload, &[story.pod()], &Record { compacted, ..story.record.clone() }).into_standing()
 }
 
 proptest! {

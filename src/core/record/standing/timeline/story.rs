@@ -15,7 +15,7 @@ use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::pause::ResizeEffect;
 use crate::core::record::run::policy::Policy;
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::undo::{RollbackScope, Undo};
 use crate::core::testing;
 
@@ -88,11 +88,11 @@ impl Story {
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        Standing::of(&self.record, Some(&self.workload), [self.pod()].iter())
+        WorkloadFacts::of(&self.workload, &[self.pod()], &self.record).into_standing()
     }
 
     pub(crate) fn undo(&self) -> Undo {
-        Undo::of(self.record.run.as_ref(), &self.standing(), &self.workload, [self.pod()].iter(), self.now)
+        Undo::of(&WorkloadFacts::of(&self.workload, &[self.pod()], &self.record), self.now)
     }
 
     pub(crate) fn timelines(&self) -> ValueTimelines {

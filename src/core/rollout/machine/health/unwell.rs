@@ -20,11 +20,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::core::base::time::elapsed;
+use crate::core::model::pod::crash_loop::RECOVERED_AFTER;
 use crate::core::model::pod::pod_health::{Restarts, Unhealthy, restart_counts};
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::contains_values;
 use crate::core::record::evidence::problem::NamedPod;
-use crate::core::record::evidence::restarting::RECOVERED_AFTER;
 use crate::core::record::journal::{RecordedPod, Run, Stage, UnwellPods};
 use crate::core::record::standing::lowered;
 use crate::core::rollout::machine::pods::desired::expected_restarts;

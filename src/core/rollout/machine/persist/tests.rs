@@ -89,7 +89,7 @@ fn written(output: &ReconcileOutput) -> Vec<&'static str> {
 fn without_persist_the_run_ends() {
     let output = reconcile_once(validated_run(Persist::None), None, None);
     assert_eq!(
-        (written(&output), output.conclusion),
+        (written(&output), output.end.map(|end| end.conclusion)),
         (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)))
     );
 }
@@ -97,7 +97,7 @@ fn without_persist_the_run_ends() {
 #[test]
 fn persistence_is_recorded_first_and_requested_once() {
     let first = reconcile_once(validated_run(Persist::Pods), None, None);
-    assert_eq!((written(&first), &first.conclusion), (vec!["persisting"], &None));
+    assert_eq!((written(&first), &first.end), (vec!["persisting"], &None));
     let [Effect::Record(_), Effect::Persist(request)] = first.effects.as_slice() else { panic!("{:?}", first.effects) };
     assert_eq!(
         (request.revision.as_str(), request.by.as_str(), request.mode),
@@ -109,7 +109,7 @@ fn persistence_is_recorded_first_and_requested_once() {
     assert_eq!(second.effects, []);
     let last = reconcile_once(second.rollout, Some(PersistOutcome::Pending), None);
     assert_eq!(
-        (written(&last), last.conclusion),
+        (written(&last), last.end.map(|end| end.conclusion)),
         (vec!["ended"], Some(Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)))
     );
 }
@@ -120,7 +120,7 @@ fn a_persistence_failure_leaves_the_run_validated() {
     let failed = PersistOutcome::Failed { message: "no".into(), policy_may_remain: false };
     let output = reconcile_once(requested.rollout, Some(failed), None);
     assert_eq!(written(&output), ["ended", "persistenceCleared"]);
-    let Some(Event::Result(result)) = output.events.last() else { panic!("{:?}", output.events) };
+    let result = output.end.as_ref().unwrap();
     assert_eq!(
         (result.exit_code(), &result.conclusion),
         (Exit::PartiallyDone.code(), &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
