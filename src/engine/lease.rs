@@ -319,6 +319,7 @@ mod tests {
                 duration: LEASE_DURATION,
                 acquired_at: None,
                 renewed_at: None,
+                idle_time: None,
             }))
         }
 

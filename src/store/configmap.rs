@@ -2,12 +2,13 @@
 //! Both objects live in the workload's namespace and are garbage-collected with the workload, which owns them. Writes
 //! are compare-and-swap on the resourceVersion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::OptionFuture;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -44,6 +45,7 @@ pub struct KubeStore {
     pub(super) read: kube::Client,
     shortcut: kube::Client,
     pub(super) write: kube::Client,
+    pub(super) connection: Connection,
     pub(super) field_manager: String,
     /// The time for leases.
     pub(super) now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
@@ -59,6 +61,7 @@ impl KubeStore {
             read: connection.read.clone(),
             shortcut: connection.shortcut.clone(),
             write: connection.write.clone(),
+            connection: connection.clone(),
             field_manager: field_manager.to_owned(),
             now: Arc::new(Timestamp::now),
             caches: Arc::default(),
@@ -107,6 +110,35 @@ impl KubeStore {
             self.caches.lock().unwrap_or_else(PoisonError::into_inner).get(&owner.workload.namespace).cloned()?;
         let name = Some(object_name(&owner.workload));
         cache.list(|map| map.metadata.name == name).await
+    }
+
+    /// The records of a namespace that differ from the `known` resource versions, which it updates.
+    pub(crate) async fn changed_records(
+        &self,
+        namespace: &str,
+        known: &mut BTreeSet<String>,
+    ) -> Result<Vec<ListedRecord>, StoreError> {
+        let version = |map: &ConfigMap| map.metadata.resource_version.clone().unwrap_or_default();
+        let is_new = |map: &ConfigMap| !known.contains(&version(map));
+
+        let cache = self.caches.lock().unwrap_or_else(PoisonError::into_inner).get(namespace).cloned();
+        let cached = OptionFuture::from(cache.as_ref().map(|cache| cache.list(is_new))).await.flatten();
+        let maps = match cached {
+            Some(maps) => maps,
+            None => self.list_maps(Some(namespace)).await?.into_iter().filter(is_new).collect(),
+        };
+
+        known.extend(maps.iter().map(version));
+        Ok(maps.into_iter().filter_map(listed_record).collect())
+    }
+
+    async fn list_maps(&self, namespace: Option<&str>) -> Result<Vec<ConfigMap>, StoreError> {
+        let api = match namespace {
+            Some(namespace) => Api::<ConfigMap>::namespaced(self.read.clone(), namespace),
+            None => Api::<ConfigMap>::all(self.read.clone()),
+        };
+        let params = ListParams::default().labels(&record_selector());
+        Ok(api.list(&params).await.map_err(|e| read_error("cannot list records", &e))?.items)
     }
 
     fn write_api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
@@ -220,19 +252,14 @@ impl Store for KubeStore {
     }
 
     async fn list(&self, namespace: Option<&str>) -> Result<Vec<ListedRecord>, StoreError> {
-        let api = match namespace {
-            Some(namespace) => Api::<ConfigMap>::namespaced(self.read.clone(), namespace),
-            None => Api::<ConfigMap>::all(self.read.clone()),
-        };
-        let params = ListParams::default().labels(&record_selector());
-        let maps = api.list(&params).await.map_err(|e| read_error("cannot list records", &e))?.items;
-        let decode = |map: ConfigMap| {
-            let owner = record_owner_of(&map)?;
-            let stored = decode_record(&owner, map);
-            Some((owner, stored))
-        };
-        Ok(maps.into_iter().filter_map(decode).collect())
+        Ok(self.list_maps(namespace).await?.into_iter().filter_map(listed_record).collect())
     }
+}
+
+fn listed_record(map: ConfigMap) -> Option<ListedRecord> {
+    let owner = record_owner_of(&map)?;
+    let stored = decode_record(&owner, map);
+    Some((owner, stored))
 }
 
 impl KubeStore {

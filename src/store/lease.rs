@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::Api;
@@ -12,6 +13,7 @@ use super::configmap::{KubeStore, UID_ANNOTATION, metadata, object_name, read_er
 use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::cluster::api_time::{from_api, to_api};
 use crate::cluster::error_class::ApiErrorClass;
+use crate::core::base::time::elapsed;
 use crate::core::record::lease::{LEASE_DURATION, LeaseView};
 
 fn write_api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
@@ -21,10 +23,16 @@ fn write_api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
 pub(super) async fn read(store: &KubeStore, owner: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
     let api = Api::<Lease>::namespaced(store.read.clone(), &owner.workload.namespace);
     let lease = api.get_opt(&object_name(&owner.workload)).await;
-    Ok(lease.map_err(|e| read_error("cannot read the lease", &e))?.map(view))
+    Ok(lease
+        .map_err(|e| read_error("cannot read the lease", &e))?
+        .map(|lease| view(lease, store.connection.server_time())))
 }
 
-fn view(lease: Lease) -> LeaseView {
+/// `renewTime` is by the holder's clock, but the API server stamps `managedFields`.
+fn view(lease: Lease, server_time: Option<Timestamp>) -> LeaseView {
+    let writes = lease.metadata.managed_fields.into_iter().flatten();
+    let written_at = writes.filter_map(|write| Some(from_api(write.time?.0))).max();
+
     let spec = lease.spec.unwrap_or_default();
     LeaseView {
         holder: spec.holder_identity.filter(|holder| !holder.is_empty()),
@@ -34,6 +42,7 @@ fn view(lease: Lease) -> LeaseView {
             .and_then(|seconds| u64::try_from(seconds).ok())
             .map_or(LEASE_DURATION, Duration::from_secs),
         acquired_at: spec.acquire_time.map(|time| from_api(time.0)),
+        idle_time: written_at.zip(server_time).map(|(written_at, now)| elapsed(written_at, now)),
         renewed_at: spec.renew_time.map(|time| from_api(time.0)),
     }
 }

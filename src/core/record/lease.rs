@@ -1,8 +1,8 @@
-//! Lease liveness, decided from local observations and never by comparing clocks.
+//! Lease liveness, decided without comparing the clocks of two machines.
 //!
 //! As in client-go's leader election, a holder is alive if its lease changes while it is observed, and dead if the
-//! lease is unchanged for its whole duration on the local monotonic clock. The lease only tracks liveness: the record's
-//! compare-and-swap fences a stale holder.
+//! lease is unchanged for its whole duration on the local monotonic clock. It is also dead if the API server's own clock
+//! shows no write for two durations. The lease only tracks liveness: the record's compare-and-swap fences a stale holder.
 
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ pub struct LeaseView {
     pub acquired_at: Option<Timestamp>,
     /// `renewTime`, by the holder's clock. For display only.
     pub renewed_at: Option<Timestamp>,
+    /// From the API server's stamp of the last write to its answer. `None` if either time is missing.
+    pub idle_time: Option<Duration>,
 }
 
 impl LeaseView {
@@ -81,6 +83,8 @@ impl LeaseWatch {
         let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return LeaseLiveness::Free };
         let duration = lease.duration.min(MAX_LEASE_DURATION);
         match &self.first_read {
+            // The second duration covers the skew between API servers.
+            None if lease.idle_time > Some(duration.max(LEASE_DURATION) * 2) => LeaseLiveness::Stale,
             None => {
                 self.first_read = Some((lease.version.clone(), at));
                 LeaseLiveness::Watching { left: duration }
@@ -161,6 +165,7 @@ mod tests {
             duration: LEASE_DURATION,
             acquired_at: None,
             renewed_at: None,
+            idle_time: None,
         }
     }
 
@@ -189,6 +194,17 @@ mod tests {
         assert_eq!(watch.observe(Some(&held), SECOND), LeaseLiveness::Watching { left: LEASE_DURATION });
         assert_eq!(watch.observe(Some(&held), 60 * SECOND), LeaseLiveness::Watching { left: SECOND });
         assert_eq!(watch.observe(Some(&held), 61 * SECOND), LeaseLiveness::Stale);
+    }
+
+    #[test]
+    fn only_the_clock_of_the_server_shows_a_long_dead_holder() {
+        let observe = |lease| LeaseWatch::default().observe(Some(&lease), SECOND);
+        let with_slow_clock = LeaseView { renewed_at: Some(Timestamp::UNIX_EPOCH), ..lease(Some("a"), "1") };
+        let idle_for = |seconds| LeaseView { idle_time: Some(seconds * SECOND), ..with_slow_clock.clone() };
+
+        assert_eq!(observe(idle_for(121)), LeaseLiveness::Stale);
+        assert_eq!(observe(idle_for(120)), LeaseLiveness::Watching { left: LEASE_DURATION });
+        assert_eq!(observe(with_slow_clock), LeaseLiveness::Watching { left: LEASE_DURATION });
     }
 
     #[test]

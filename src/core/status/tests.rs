@@ -64,6 +64,7 @@ fn a_holder_with_an_expired_lease_is_not_alive() {
         duration: LEASE_DURATION,
         acquired_at: None,
         renewed_at: Some(Timestamp::UNIX_EPOCH),
+        idle_time: None,
     };
     let at = |seconds| after(Timestamp::UNIX_EPOCH, Duration::from_secs(seconds));
     assert!(LeaseHolder::of(Some(lease.clone()), at(LEASE_DURATION.as_secs())).is_alive());

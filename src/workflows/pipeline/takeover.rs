@@ -55,6 +55,7 @@ mod tests {
             duration: LEASE_DURATION,
             acquired_at: Some("2026-12-01T08:00:00Z".parse().unwrap()),
             renewed_at: Some("2026-12-01T08:10:00Z".parse().unwrap()),
+            idle_time: None,
         };
         assert_eq!(describe_holder(&lease(None), at("08:10:20")), None);
         assert_eq!(
