@@ -8,6 +8,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
+use super::rollbacks::RollbackWatch;
 use super::survey::{Surveyed, failed, none_exists, not_tried, nothing_to_do, unchanged, unhealthy};
 use super::{Options, planned_duration, schedule_slots};
 use crate::cli::environment::Scope;
@@ -167,7 +168,9 @@ impl<'a> Fleet<'a> {
 
     /// Starts workloads as the scheduler allows, until none is running.
     async fn schedule(&mut self, shutdown: &Shutdown) {
+        let rollbacks = &RollbackWatch::new(self.workloads);
         let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
+        let mut is_rollback_reported = false;
         let mut last_ended = None;
         let mut overlaps = Overlaps::default();
         let shows_each_run = self.shows_each_run();
@@ -191,6 +194,9 @@ impl<'a> Fleet<'a> {
                     let confirmed = surveyed.is_pending().then_some(&surveyed.member);
                     let result = match blocker {
                         Some(outcome) => Ok(outcome),
+                        None if Box::pin(rollbacks.stops(member)).await => {
+                            Ok(WorkloadOutcome::new(Outcome::NotTried, ""))
+                        }
                         None if shows_each_run => {
                             Box::pin(surveyed.target.execute_with_approvals(None, confirmed)).await
                         }
@@ -205,6 +211,10 @@ impl<'a> Fleet<'a> {
             let has_run = |other: &usize| self.outcomes[*other].as_ref().is_none_or(|ended| ended.run.is_some());
             let others = overlaps.end(member).into_iter().filter(has_run);
             outcome.name_other_changes(&others.map(|other| self.label(other)).collect::<Vec<_>>());
+            rollbacks.add(member, &outcome);
+            if let Some(undone) = rollbacks.found().filter(|_| !std::mem::replace(&mut is_rollback_reported, true)) {
+                self.stop_after_rollback(undone);
+            }
             self.end(member, outcome);
             last_ended = Some(member);
             if self.scheduler.is_budget_exceeded() && !is_budget_reported {
@@ -213,6 +223,12 @@ impl<'a> Fleet<'a> {
             }
         }
         Box::pin(self.check_finished(last_ended)).await;
+    }
+
+    fn stop_after_rollback(&mut self, member: usize) {
+        let notice = format!("someone has rolled back {}, so no further workload starts", self.label(member));
+        self.screen.report_now(&FleetEvent::Notice(notice));
+        self.scheduler.stop(Exit::PartiallyDone);
     }
 
     fn announce_wave(&self, wave: usize) {

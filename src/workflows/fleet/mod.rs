@@ -10,6 +10,7 @@ mod lineup;
 mod options;
 pub(crate) mod preview;
 mod prompt;
+mod rollbacks;
 mod shared_room;
 mod survey;
 
