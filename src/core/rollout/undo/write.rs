@@ -13,6 +13,7 @@ use crate::core::record::journal::{PodDisposition, Run, RunSummary};
 use crate::core::record::persist::ResourceBlock;
 use crate::core::record::standing::{left_by_earlier_runs, lowered, raised};
 use crate::core::rollout::final_check::rollback::ChangedValues;
+use crate::core::rollout::machine::baseline_of;
 
 /// Old values, and the values that they replace.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +69,7 @@ fn on_pods(
     let mut baselines = BTreeMap::new();
     for pod in replicas {
         let recorded = run.pods.get(&pod.uid).filter(|recorded| recorded.disposition != PodDisposition::Foreign);
-        baselines.extend(recorded.map(|recorded| (&pod.uid, (*recorded.baseline).clone())));
+        baselines.extend(recorded.map(|recorded| (&pod.uid, baseline_of(run, recorded, pod))));
     }
     let inheriting = changed.inheriting_pods(workload, replicas.iter().copied());
     baselines.extend(inheriting.into_iter().map(|(pod, baseline)| (&pod.uid, baseline)));

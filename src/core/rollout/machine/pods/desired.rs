@@ -21,23 +21,21 @@ use crate::core::preflight::reversibility::can_lower_memory_limit;
 use crate::core::record::journal::{KeptValue, RecordedPod, Run};
 use crate::core::rollout::machine::health::reverts::describe_manager;
 
-/// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
+/// Checks that every value that the run has touched comes from the baseline, this run or a superseded run. While a
 /// resize is pending or was in progress before the run, or if kapr itself wrote a spec that was never applied, the
 /// applied value may satisfy this instead.
 pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
-    // `--to-run` replaces whatever the pod had at its start.
-    if run.started.task.returns_to().is_some() && view.resized_at <= Some(run.at) {
+    if replaces_any_value(run, view) {
         return Ok(());
     }
 
-    let was_in_progress = view.resize_in_progress.is_some() && view.resized_at.is_none_or(|at| at <= run.at);
-    let may_be_unapplied = view.resize_pending.is_some() || was_in_progress || view.is_resized_by_kapr();
+    let may_be_unapplied = is_stalled(run, view) || view.is_resized_by_kapr();
     for (name, baseline) in &*recorded.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
         let applied = settled_resources(view, container).without_zero_limits();
-        for key in ResourceKey::ALL {
+        for key in ResourceKey::ALL.into_iter().filter(|key| touches(run, name, *key)) {
             let current = container.desired.without_zero_limits().get(key);
             let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);
             let is_accounted_for = is_ours(current) || (may_be_unapplied && is_ours(applied.get(key)));
@@ -51,6 +49,39 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
         }
     }
     Ok(())
+}
+
+/// The recorded baseline, with what another client has since given to the values that the run never touched. A stalled
+/// resize is cancelled all the same, because it would block the run's own.
+pub(crate) fn baseline_of(run: &Run, recorded: &RecordedPod, view: &PodView) -> ContainerResources {
+    let mut baseline = (*recorded.baseline).clone();
+    for (name, values) in &mut baseline {
+        let Some(container) = view.containers.get(name.as_str()) else { continue };
+        let current = if is_stalled(run, view) { settled_resources(view, container) } else { container.desired };
+
+        for key in ResourceKey::ALL.into_iter().filter(|key| !touches(run, name, *key)) {
+            let is_known = is_baseline_or_target(run, (name, values), key, current.without_zero_limits().get(key));
+            if !is_known && !replaces_any_value(run, view) {
+                values.set(key, container.desired.get(key));
+            }
+        }
+    }
+    baseline
+}
+
+/// `--to-run` replaces whatever the pod had at its start.
+fn replaces_any_value(run: &Run, view: &PodView) -> bool {
+    run.started.task.returns_to().is_some() && view.resized_at <= Some(run.at)
+}
+
+fn is_stalled(run: &Run, view: &PodView) -> bool {
+    let was_in_progress = view.resize_in_progress.is_some() && view.resized_at.is_none_or(|at| at <= run.at);
+    view.resize_pending.is_some() || was_in_progress
+}
+
+fn touches(run: &Run, container: &str, key: ResourceKey) -> bool {
+    let mut targets = std::iter::once(&run.started.target).chain(&run.superseded_targets);
+    targets.any(|target| target.get(container).is_some_and(|values| values.get(key).is_some()))
 }
 
 /// Whether the value is the baseline or the target of this or a superseded run.
@@ -114,7 +145,7 @@ pub(crate) fn desired_resources(
         };
         (name.clone(), resources)
     };
-    recorded.baseline.iter().map(container_values).collect()
+    baseline_of(run, recorded, view).iter().map(container_values).collect()
 }
 
 /// The baseline, with the higher amounts of `spec` that the rollback keeps.
@@ -153,10 +184,10 @@ pub(crate) fn changes(desired: ContainerResources, view: &PodView) -> ContainerR
 }
 
 /// Describes the values that a completed restore has had to keep.
-pub(crate) fn kept_values(run: &Run, baseline: &ContainerResources, view: &PodView) -> Option<String> {
+pub(crate) fn kept_values(run: &Run, recorded: &RecordedPod, view: &PodView) -> Option<String> {
     let mut out = Vec::new();
     let mut on_purpose = Vec::new();
-    for (name, resources) in baseline {
+    for (name, resources) in &baseline_of(run, recorded, view) {
         let spec =
             view.containers.get(name.as_str()).map_or_else(Resources::default, |c| c.desired.without_zero_limits());
         for (key, value) in spec.changes_from(resources).present() {

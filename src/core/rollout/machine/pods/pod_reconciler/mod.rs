@@ -17,7 +17,7 @@ use crate::core::record::evidence::restarting::is_due_to_exit;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, RunSummary, Stage};
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{readiness, recovery, rescue, reverts};
-use crate::core::rollout::machine::pods::desired::{causes_restart, check_not_foreign, desired_resources};
+use crate::core::rollout::machine::pods::desired::{baseline_of, causes_restart, check_not_foreign, desired_resources};
 use crate::core::rollout::machine::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::rollout::observation::ObservedWorkload;
 
@@ -169,7 +169,7 @@ impl PodReconciler<'_> {
         };
         let spec = if spec_has(&self.run.started.target) {
             SpecMatches::Target
-        } else if recorded.is_some_and(|recorded| spec_has(&recorded.baseline)) {
+        } else if recorded.is_some_and(|recorded| spec_has(&baseline_of(self.run, recorded, view))) {
             SpecMatches::Baseline
         } else {
             SpecMatches::Other

@@ -258,7 +258,7 @@ impl PodReconciler<'_> {
         let policy = &self.run.started.policy;
         let attempt_started = pod.attempt_started.unwrap_or(self.now);
         if let PodProgress::AtTarget { .. } = pod.progress {
-            let kept = kept_values(self.run, &recorded.baseline, view);
+            let kept = kept_values(self.run, recorded, view);
             return PodTransition::To(kept.map_or(PodProgress::Restored, |kept| PodProgress::NotRestored(kept.into())));
         }
         if let PodProgress::Failed(_, cause) = &pod.progress {
