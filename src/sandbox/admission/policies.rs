@@ -19,6 +19,7 @@ const PROPAGATION_DELAY: Duration = Duration::from_millis(700);
 const POLICY_KIND: &str = "MutatingAdmissionPolicy";
 const REVISION_ANNOTATION: &str = "kapr.dev/revision";
 const PERSISTED_ANNOTATION: &str = "kapr.dev/persisted-revision";
+const OPT_OUT_ANNOTATION: &str = "kapr.dev/persist";
 const CONTAINER_FIELDS: [&str; 2] = ["containers", "initContainers"];
 
 /// The history of policies and bindings. Admission sees each change only after `PROPAGATION_DELAY`.
@@ -91,6 +92,9 @@ struct Variables {
     from: Map<String, Value>,
     /// The `resources` values that a resync leaves in the template, by container name: `want` and earlier targets.
     kept: Map<String, Value>,
+    /// For each of `from`, what `kubectl rollout undo` gets.
+    undone: Map<String, Value>,
+    has_pod_policy: bool,
     revision: String,
 }
 
@@ -103,7 +107,9 @@ impl Variables {
         };
         let map = |name: &str| variable(name)?.as_object().cloned();
         let revision = variable("revision")?.as_str()?.to_owned();
-        Some(Self { want: map("want")?, from: map("from")?, kept: map("kept").unwrap_or_default(), revision })
+        let has_pod_policy = variables.contains(&json!({"name": "hasPodPolicy", "expression": "true"}));
+        let [kept, undone] = ["kept", "undone"].map(|name| map(name).unwrap_or_default());
+        Some(Self { want: map("want")?, from: map("from")?, kept, undone, has_pod_policy, revision })
     }
 
     /// Whether the policy may replace the container's `resources`.
@@ -136,8 +142,8 @@ fn resources_of(container: &Value) -> Value {
     container.get("resources").filter(|value| !value.is_null()).cloned().unwrap_or_else(|| json!({}))
 }
 
-/// Mutates a workload update before validation.
-pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, new: &mut Value) {
+/// Mutates a workload update before validation. `updater` is the field manager, unless the request is an apply.
+pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, updater: Option<&str>, old: &Value, new: &mut Value) {
     let (namespace, name) = (namespace_of(old), name_of(old));
     let request = Request { operation: "UPDATE", kind, namespace, name };
     for policy in policies.in_effect(&request) {
@@ -147,7 +153,9 @@ pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
             "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
             _ => false,
         });
-        if let Some(variables) = Variables::of(&policy).filter(|_| is_match) {
+        if let Some(variables) = Variables::of(&policy).filter(|_| is_match)
+            && !yield_to(updater, &variables, old, new)
+        {
             mutate_template(&variables, old, new);
         }
     }
@@ -186,12 +194,49 @@ fn match_conditions(policy: &Value) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn opted_out(object: &Value) -> bool {
-    object["metadata"]["annotations"]["kapr.dev/persist"] == "off"
+    object["metadata"]["annotations"][OPT_OUT_ANNOTATION] == "off"
 }
 
 /// The single-quoted strings in an expression.
 fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
+}
+
+/// Opts the workload out if someone takes values back on purpose, and returns whether that is so.
+fn yield_to(updater: Option<&str>, variables: &Variables, old: &Value, new: &mut Value) -> bool {
+    let is_edit = matches!(updater, Some("kubectl-set" | "kubectl-edit" | "kubectl-patch"));
+    let mut template = new["spec"]["template"].clone();
+
+    let mut yields = false;
+    for list in CONTAINER_FIELDS {
+        for index in variables.replaceable(items_of(&template["spec"][list])) {
+            let container = &mut template["spec"][list][index];
+            let (name, resources) = (container_name(container), resources_of(container));
+            let mut before = items_of(&old["spec"]["template"]["spec"][list]).iter();
+            if !before.any(|old| container_name(old) == name && resources_of(old) != resources) {
+                continue;
+            }
+
+            let position = items_of(&variables.from[name]).iter().position(|from| *from == resources);
+            let undone = variables.undone.get(name).zip(position).map(|(blocks, at)| blocks[at].clone());
+            yields |= is_edit && undone.is_some();
+            if let Some(undone) = undone.filter(|_| updater == Some("kubectl")) {
+                yields |= undone != variables.target(container);
+                container["resources"] = undone;
+            }
+        }
+    }
+
+    if yields {
+        annotate(&mut template["metadata"], REVISION_ANNOTATION, None);
+        if variables.has_pod_policy {
+            annotate(&mut template["metadata"], OPT_OUT_ANNOTATION, Some("off"));
+        }
+        new["spec"]["template"] = template;
+        annotate(&mut new["metadata"], PERSISTED_ANNOTATION, None);
+        annotate(&mut new["metadata"], OPT_OUT_ANNOTATION, Some("off"));
+    }
+    yields
 }
 
 /// Replaces the new template's replaceable `resources` with the target values. A resync, which is an update that only

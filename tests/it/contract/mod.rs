@@ -51,7 +51,7 @@ contract! {
         objects: config_map_compare_and_swap, lease_conflict, pagination, watch_from_a_version, watch_with_a_selector,
             selectors, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query,
             metadata_only, aggregated_discovery, access_review, not_found_errors, stateful_set_reuses_pod_names;
-        persistence: a_template_update_gets_the_values, a_template_does_not_default_requests;
+        persistence: a_template_update_gets_the_values, an_undo_by_hand_wins, a_template_does_not_default_requests;
         templates: a_deployment_matches_replica_sets_by_template, a_stateful_set_matches_pods_by_revision_label,
             a_daemon_set_matches_pods_by_revision_label, a_daemon_set_keeps_the_pods_of_a_prepared_revision;
         eviction: budget_allows_none, uid_precondition, dry_run_of_an_eviction, budget_counts_down, budget_selectors,

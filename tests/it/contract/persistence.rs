@@ -49,7 +49,17 @@ fn generate_policies(
     new_pod: Option<&Value>,
     owner_uid: &str,
 ) -> Vec<PolicyManifest> {
-    let target = kapr::source::set::parse_all(&["app=requests.cpu=50m".to_owned()]).unwrap();
+    policies_for("app=requests.cpu=50m", cluster, workload, new_pod, owner_uid)
+}
+
+fn policies_for(
+    values: &str,
+    cluster: &Cluster,
+    workload: &Value,
+    new_pod: Option<&Value>,
+    owner_uid: &str,
+) -> Vec<PolicyManifest> {
+    let target = kapr::source::set::parse_all(&[values.to_owned()]).unwrap();
     let request = PersistRequest {
         workload: WorkloadRef {
             kind: WorkloadKind::Deployment,
@@ -153,6 +163,43 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     eventually("the name to be free", async || cluster.create(web(0, base_resources())).await.ok()).await;
     let new_image = patch(STRATEGIC, &template_patch(json!({}), "kapr.test/busybox:2")).await;
     assert_eq!(resources_and_revision(&new_image), (base_resources(), None), "the policy ignores a recreated workload");
+    delete_policy(cluster, &draft).await;
+}
+
+/// The policy lowers the CPU request and raises the memory limit.
+pub async fn an_undo_by_hand_wins(cluster: &Cluster) {
+    if cluster.minor < 36 {
+        return;
+    }
+    let created = cluster.create(web(0, base_resources())).await.expect("a Deployment");
+    let pod = &created["spec"]["template"];
+    let draft = policies_for("app=requests.cpu=50m,limits.memory=1Gi", cluster, &created, Some(pod), "").remove(0);
+    create_policy(cluster, &draft).await;
+
+    let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
+    let write = async |query: &str, image: &str| {
+        let patch = template_patch(base_resources(), image);
+        cluster.send("PATCH", &format!("{path}?{query}"), STRATEGIC, &patch).await.expect("a patch")
+    };
+    let values =
+        |cpu: &str, limit: &str| json!({"limits": {"memory": limit}, "requests": {"cpu": cpu, "memory": "64Mi"}});
+    eventually("the policy to take effect", async || {
+        resources_and_revision(&write("dryRun=All", "probe").await).1.map(drop)
+    })
+    .await;
+    let released = write("fieldManager=kubectl-set", "kapr.test/busybox:2").await;
+    assert_eq!(resources_and_revision(&released).0, values("50m", "1Gi"), "`set image` brings the values");
+
+    for (manager, expected, opt_out) in [
+        ("kubectl-client-side-apply", values("50m", "1Gi"), Value::Null),
+        ("kubectl-set", values("100m", "64Mi"), "off".into()),
+        ("kubectl", values("100m", "1Gi"), "off".into()),
+    ] {
+        let written = write(&format!("fieldManager={manager}&dryRun=All"), "").await;
+        let opt_outs =
+            [&written, &written["spec"]["template"]].map(|one| &one["metadata"]["annotations"]["kapr.dev/persist"]);
+        assert_eq!((resources_and_revision(&written).0, opt_outs), (expected, [&opt_out; 2]), "{manager}");
+    }
     delete_policy(cluster, &draft).await;
 }
 

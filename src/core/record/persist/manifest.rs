@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cel;
 use super::policy_blocks::PolicyBlocks;
 use super::request::PersistRequest;
+use super::{Persist, cel};
 use crate::core::base::digest::fit_object_name;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -99,6 +99,8 @@ impl PolicyManifest {
             ("want", cel::blocks(&blocks.want)),
             ("from", cel::block_lists(&blocks.from)),
             ("kept", cel::block_lists(&blocks.kept)),
+            ("undone", cel::block_lists(&blocks.undone())),
+            ("hasPodPolicy", (request.mode == Persist::Pods).to_string()),
             ("change", summary(blocks, &request.target, |old, new| format!("{old} -> {new}"))),
             ("values", summary(blocks, &request.target, |_, new| new.to_owned())),
             ("replaced", summary(blocks, &request.target, |old, _| old.to_owned())),

@@ -4,6 +4,8 @@
 #  * Replace a container's block only if it exactly matches a block in `from` ({} if empty). Otherwise the user's values win.
 #  * If such blocks are the only difference from the live template (a stale manifest is reapplied), restore the live
 #    values so that nothing rolls out ("resync").
+#  * Someone who takes values back on purpose wins, and the workload is opted out ("yields"). `kubectl set`, `edit` and
+#    `patch` get their values. `kubectl rollout undo` gets those that the policy has lowered, and keeps the raised ones.
 #  * The template has the revision annotation exactly when all managed containers have the recommendation.
 #  * Use a JSON patch with index paths and map literals: it replaces whole blocks (so it can drop keys), never reorders
 #    lists and avoids merge keys. Patch values are only literals or string(...), because a struct read from oldObject
@@ -53,6 +55,11 @@ spec:
   - name: kept
     expression: >-
       {{kept}}
+  # undone: for each block of `from`, the higher of its values and those of want.
+  - name: undone
+    expression: >-
+      {{undone}}
+  - {name: hasPodPolicy, expression: "{{hasPodPolicy}}"}
   - name: revision
     expression: "'{{revision}}'"
   - {name: newAnn, expression: "has(object.spec.template.metadata.annotations) ? object.spec.template.metadata.annotations : {}"}
@@ -69,6 +76,23 @@ spec:
   # indexes of the containers whose incoming block is in `from`
   - {name: cHits, expression: "variables.cs.transformList(i, c, c.name in variables.want && variables.cRes[i] in variables.from[c.name], i)"}
   - {name: iHits, expression: "variables.is.transformList(i, c, c.name in variables.want && variables.iRes[i] in variables.from[c.name], i)"}
+  # those of them whose block the request changes
+  - {name: cBack, expression: "variables.cHits.filter(i, variables.oldCs.exists(j, c, c.name == variables.cs[i].name && variables.oldCRes[j] != variables.cRes[i]))"}
+  - {name: iBack, expression: "variables.iHits.filter(i, variables.oldIs.exists(j, c, c.name == variables.is[i].name && variables.oldIRes[j] != variables.iRes[i]))"}
+  - {name: cUndone, expression: "variables.cBack.map(i, variables.from[variables.cs[i].name].transformList(j, r, r == variables.cRes[i], variables.undone[variables.cs[i].name][j])[0])"}
+  - {name: iUndone, expression: "variables.iBack.map(i, variables.from[variables.is[i].name].transformList(j, r, r == variables.iRes[i], variables.undone[variables.is[i].name][j])[0])"}
+  - name: isEdit
+    expression: "has(request.options.fieldManager) && request.options.fieldManager in ['kubectl-set', 'kubectl-edit', 'kubectl-patch']"
+  # `kubectl rollout undo` names no field manager, so the API server stamps an entry with the name of the program
+  - name: isUndo
+    expression: >-
+      has(object.metadata.managedFields) && object.metadata.managedFields.exists(m, m.manager == 'kubectl' && m.operation == 'Update'
+        && !(has(oldObject.metadata.managedFields) && oldObject.metadata.managedFields.exists(o, o.manager == m.manager && o.operation == m.operation && o.time == m.time)))
+  - name: yields
+    expression: >-
+      variables.isEdit ? variables.cBack.size() + variables.iBack.size() > 0
+        : variables.isUndo && (variables.cBack.exists(n, i, variables.cUndone[n] != variables.want[variables.cs[i].name])
+          || variables.iBack.exists(n, i, variables.iUndone[n] != variables.want[variables.is[i].name]))
   # true if only stale blocks and kapr's annotation differ from the live template
   - name: resync
     expression: >-
@@ -96,13 +120,23 @@ spec:
   # the value of the revision annotations; '' removes them
   - name: mark
     expression: >-
-      variables.resync ? ('kapr.dev/revision' in variables.oldAnn ? string(variables.oldAnn['kapr.dev/revision']) : '')
+      variables.yields ? '' : variables.resync ? ('kapr.dev/revision' in variables.oldAnn ? string(variables.oldAnn['kapr.dev/revision']) : '')
         : (variables.complete ? variables.revision : '')
   mutations:
   - patchType: JSONPatch
     jsonPatch:
       expression: >-
-        (variables.resync
+        (variables.yields
+          ? variables.cBack.transformList(n, i, !variables.isEdit, JSONPatch{op: 'add',
+              path: '/spec/template/spec/containers/' + string(i) + '/resources', value: variables.cUndone[n]})
+            + variables.iBack.transformList(n, i, !variables.isEdit, JSONPatch{op: 'add',
+              path: '/spec/template/spec/initContainers/' + string(i) + '/resources', value: variables.iUndone[n]})
+            + (has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}])
+            + [JSONPatch{op: 'add', path: '/metadata/annotations/kapr.dev~1persist', value: 'off'}]
+            + (!variables.hasPodPolicy ? []
+              : (has(object.spec.template.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations', value: {}}])
+                + [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations/kapr.dev~1persist', value: 'off'}])
+          : variables.resync
           ? variables.cHits.filter(i, variables.cRes[i] != variables.oldCRes[i]).map(i, JSONPatch{op: 'add',
               path: '/spec/template/spec/containers/' + string(i) + '/resources',
               value: variables.kept[variables.cs[i].name].filter(r, r == variables.oldCRes[i])[0]})

@@ -233,7 +233,8 @@ fn commit_update(
         new["metadata"]["managedFields"] = applied_managed_fields;
     }
     if sub.is_none() && kind.group == "apps" {
-        policies::on_update(&state.policies, kind, old, &mut new);
+        let updater = (!req.is_apply()).then(|| req.manager());
+        policies::on_update(&state.policies, kind, updater.as_deref(), old, &mut new);
         workloads::check(kind, &new)?;
         count_template_generation(Some(old), &mut new);
     }
