@@ -68,6 +68,7 @@ impl Bases {
 }
 
 /// An edit of a base has no effect if the overlay with the live settings overrides it, so such a base is not offered.
+/// One that is an environment itself always is, because hand edits can make a workload look like another environment's.
 pub(super) fn withdraw_overridden(subject: Subject<'_>, candidates: &mut [Candidate]) {
     let fitting = candidates.iter().filter(|one| one.fit.as_ref().is_some_and(|fit| !fit.is_contradicted()));
     let fitting = fitting.map(|one| (one.pipeline.label(), one.fit.as_ref().map(Fit::distance))).collect::<Vec<_>>();
@@ -75,7 +76,8 @@ pub(super) fn withdraw_overridden(subject: Subject<'_>, candidates: &mut [Candid
     for base in candidates.iter_mut().filter(|one| one.role == Role::Base) {
         let own_distance = base.fit.as_ref().map(Fit::distance);
         let mut better = fitting.iter().filter(|(_, distance)| *distance < own_distance);
-        if better.any(|(overlay, _)| overrides(subject, overlay, &base.pipeline.label())) {
+        let label = base.pipeline.label();
+        if better.any(|(overlay, _)| !is_sibling_stage(&label, overlay) && overrides(subject, overlay, &label)) {
             base.answer = None;
         }
     }

@@ -168,6 +168,15 @@ const LABELED: &str = "resources: [../base]\nlabels: [{pairs: {env: a}, includeS
 #[case::a_root_over_one_folder(&[("kustomization.yaml", "resources: [base]\n")], ".", "kustomization.yaml")]
 #[case::a_patch_of_equal_resources(&[("a/kustomization.yaml", PATCH), ("a/web.yaml", WEB)], "base", "asks: a, base")]
 #[case::an_overridden_base(&[("a/kustomization.yaml", PATCH), ("a/web.yaml", &with_level("info"))], "a", "asks: a")]
+#[case::an_overridden_environment(
+    &[
+        ("production/kustomization.yaml", "resources: [../base]\n"),
+        ("staging/kustomization.yaml", &PATCH.replace("base", "production")),
+        ("staging/web.yaml", &with_level("info")),
+    ],
+    "staging",
+    "asks: staging, production"
+)]
 #[case::a_base_of_two(
     &[("a/kustomization.yaml", "{resources: [../base], namespace: shop}"), ("b/kustomization.yaml", "{resources: [../base], namespace: b}")],
     "a",
