@@ -280,6 +280,7 @@ async fn next_step(
     let record = persisted.as_ref().unwrap_or(record);
     let observed =
         Observed { workload, record, holder, reports: &Reports::default(), server_minor: session.version.minor, now };
-    let state = CurrentState::of(observed, pods.values());
-    state.next_step(&Box::pin(remedy_facts(&session.cluster, &state)).await)
+    let mut state = CurrentState::of(observed, pods.values());
+    let facts = Box::pin(remedy_facts(&session.cluster, &mut state)).await;
+    state.next_step(&facts)
 }

@@ -84,8 +84,8 @@ impl<S: Store + Sync> StatusReader<'_, S> {
 
     /// Finds what is wrong, and reads what the next step depends on.
     pub(crate) async fn diagnose(&self, status: &mut Status, workload: &WorkloadView) {
-        let state = status.state(workload, self.server_minor, self.clock.now());
-        let mut facts = next_step::remedy_facts(self.cluster, &state).await;
+        let mut state = status.state(workload, self.server_minor, self.clock.now());
+        let mut facts = next_step::remedy_facts(self.cluster, &mut state).await;
         facts.adoption_refusal = next_step::adoption_refusal(self.cluster, &state, &facts).await;
         let next = state.next_step(&facts);
         let helm_upgrade = next_step::helm_upgrade(self.cluster, &state, &next).await;

@@ -20,6 +20,7 @@ use crate::core::record::persist::drop_injected;
 use crate::core::record::standing::{Standing, WorkloadFacts};
 use crate::core::rollout::undo::Undo;
 use crate::engine::hazards::Subject;
+use crate::engine::next_step::check_eviction;
 use crate::error::{CommandError, CommandResult, ErrorKind};
 use crate::render::term::diagnostic::Diagnostic;
 use crate::workflows::fitting::injected;
@@ -56,8 +57,12 @@ impl WorkloadState {
             }
         }
         let facts = workload.as_ref().map(|live| WorkloadFacts::of(live, &pods, &record));
-        let undo = facts.as_ref().map(|facts| Undo::of(facts, session.clock.now()));
+        let mut undo = facts.as_ref().map(|facts| Undo::of(facts, session.clock.now()));
         let standing = facts.map_or_else(|| Standing::of_record_alone(&record), WorkloadFacts::into_standing);
+        if let Some((live, undo)) = workload.as_ref().zip(undo.as_mut()) {
+            check_eviction(&session.cluster, live, &standing, undo).await;
+        }
+
         let standing = if is_named { standing.revived(&record) } else { standing };
         let unhealthy = recheck::since_validation(&record, pods.iter(), session.clock.now());
         Ok(Self { reference: reference.clone(), record, workload, pods, pods_error, standing, undo, unhealthy })

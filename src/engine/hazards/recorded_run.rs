@@ -4,6 +4,7 @@ use super::{HazardReader, Subject};
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::hazards::{Hazard, Seen, Wanted, Write, WritePath, kept_values, warnings};
 use crate::core::record::journal::{KeptValue, Run, Stage};
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::rollout::undo::rollback_write;
 
 /// The hazards of one path.
@@ -45,7 +46,8 @@ impl HazardReader<'_> {
 
         let path = WritePath::Undo { returns_to_run };
         let replicas = subject.replicas();
-        let write = rollback_write(&run, &subject.record.compacted.runs, subject.workload, &replicas);
+        let plan = WorkloadFacts::of(subject.workload, subject.pods, subject.record).undo_plan(&run);
+        let write = rollback_write(&run, &plan, subject.workload, &replicas);
         let hazards = self.find(&subject, &write, wanted).await;
         Findings { kept: kept_values(&hazards, path, &write, &replicas), hazards, path }
     }

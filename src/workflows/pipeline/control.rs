@@ -1,4 +1,11 @@
-//! The preflight of `resume`, `rollback` and `abort`.
+//! The preflight of `resume`, `rollback` and `abort`. It writes nothing, and ends with a prompt and a request for the engine.
+//!
+//! `resume` and `abort` act on the unfinished run. A rollback takes three steps:
+//!
+//! 1. Choose what to undo. That is the last change ([`Undo`]), or everything since a run ([`ReturnToRun`]). If the last run
+//!    has not made that change, the choice includes a new run to record.
+//! 2. Judge it. A hazard keeps a value from being restored, and a rollback that would preempt pods is refused.
+//! 3. Describe it: the warnings, the decreases that remain, and what becomes of the template ([`TemplateFate`]).
 
 use super::{Preflight, Prepared, Warn};
 use crate::cli::args::control::ControlArgs;
@@ -162,6 +169,7 @@ impl<'a> ControlRequest<'a> {
         record: &Record,
         is_shown: bool,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
+        // A file undoes only a run of its own values.
         if let Some(loaded) = &target.recommendation
             && let Some(deploy) = EarlyDeploy::find(workload, record, loaded.recommendation.containers())
         {
@@ -182,10 +190,9 @@ impl<'a> ControlRequest<'a> {
             (None, Some(_)) => RollbackScope::File,
             (None, None) => RollbackScope::Name,
         };
-        let to_start = ReturnToRun { number: 0, record, standing: facts.standing(), workload, pods: &pods, now };
         let selected = match self.to_run {
-            Some(number) => ReturnToRun { number, ..to_start }.select(),
-            None => undo.select(scope, record, workload, &pods, now).map_err(|error| to_start.with_earlier_run(error)),
+            Some(number) => ReturnToRun { number, facts, now }.select(),
+            None => undo.select(scope, facts, now).map_err(|error| ReturnToRun::with_earlier_run(error, facts, now)),
         };
         let SelectedRollback { run, intent } = match selected {
             Ok(selected) => selected,
@@ -211,12 +218,12 @@ impl<'a> ControlRequest<'a> {
         warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
 
         let other_decreases = undo.decreases_beside(&restored_by_rollback(&run));
-        let stuck = StuckDeploy::of_rollback(&run, workload, &pods).map(|deploy| deploy.template_fate());
+        let stuck = StuckDeploy::of(&run, facts).map(|deploy| deploy.template_fate());
         let template_fate = stuck.or(undo.template_fate.filter(|_| run.adoption.is_some()));
         Ok(Ok(SelectedRun { run, intent, metrics: None, warnings, findings, other_decreases, template_fate }))
     }
 
-    /// The run's Prometheus, for the looks of its pauses.
+    /// The refusal, with the remaining steps of an earlier undo.
     fn refusal_with_hints(
         self,
         session: &Session,

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{KeptValue, Run};
+use super::KeptValue;
 use crate::core::model::pod::PodUid;
-use crate::core::model::resources::{ContainerResources, Resources, Slot};
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::record::persist::{PolicyType, ResourceBlocks};
 
 /// The planned template change. Recorded before the first write.
@@ -99,59 +99,21 @@ impl AdoptionState {
 }
 
 impl Adoption {
-    /// This adoption, as if the template had had the `kept` values before it, so that its undo leaves them.
-    #[must_use]
-    pub(crate) fn keeping(mut self, kept: &[KeptValue]) -> Self {
-        for KeptValue { slot, .. } in kept {
-            let (Some(previous), Some(desired)) =
-                (self.previous.get_mut(&slot.container), self.desired.get(&slot.container))
-            else {
-                continue;
-            };
-            let mut higher = Resources::default();
-            let [adopted, old] = [desired, &*previous].map(|block| block.with_implied_requests().value(slot.key));
-            higher.set(slot.key, adopted.max(old));
-            *previous = previous.with_pod_values(&higher);
-        }
-        self
-    }
-
-    /// This adoption, as if the template had already had what `earlier` runs have left. The rollback of `run` leaves those
-    /// values on the pods, or returns the pods to them, so new pods must get them too.
-    #[must_use]
-    pub(crate) fn without_earlier_runs(mut self, run: &Run, earlier: &ContainerResources) -> Self {
-        for (name, previous) in &mut self.previous {
-            let Some(desired) = self.desired.get(name) else { continue };
-
-            let mut carried = Resources::default();
-            for (key, adopted) in desired.values().with_implied_requests().present() {
-                let slot = Slot { container: name.clone(), key };
-                if run.undoes(&slot) {
-                    carried.set(key, earlier.amount(&slot));
-                } else if previous.value(key).or(earlier.amount(&slot)).is_some() {
-                    carried.set(key, Some(adopted));
-                }
-            }
-
-            let block = previous.with_pod_values(&carried);
-            if block.values().without_zero_limits().request_above_limit().is_none() {
-                *previous = block;
-            }
-        }
-        self
-    }
-
     /// The undo of an unfinished adoption, or of an unfinished undo. It leaves those `kept` values that the `template` has.
     #[must_use]
     pub(crate) fn undo_sparing(self, kept: &[KeptValue], template: &ContainerResources) -> Self {
-        let adoption = if self.is_undo { self.reversed() } else { self };
+        let mut adoption = if self.is_undo { self.reversed() } else { self };
 
-        let mut written = kept.to_vec();
-        written.retain(|KeptValue { slot, .. }| {
-            let adopted = adoption.desired.get(&slot.container).and_then(|block| block.value(slot.key));
-            adoption.manifest_deadline.is_none() && template.amount(slot) == adopted
-        });
-        adoption.keeping(&written).reversed()
+        for KeptValue { slot, .. } in kept.iter().filter(|_| adoption.manifest_deadline.is_none()) {
+            let Some(adopted) = adoption.desired.get(&slot.container) else { continue };
+            let Some(previous) = adoption.previous.get_mut(&slot.container) else { continue };
+            if template.amount(slot) == adopted.value(slot.key) {
+                let mut staying = Resources::default();
+                staying.set(slot.key, adopted.with_implied_requests().value(slot.key));
+                *previous = previous.with_pod_values(&staying);
+            }
+        }
+        adoption.reversed()
     }
 
     /// The adoption that undoes this one, however far it got. A template that another tool applied is left as it is.

@@ -19,7 +19,7 @@ use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
-use crate::core::model::resources::{ContainerResources, Slot};
+use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::adoption::{AdoptionState, Preparation};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
@@ -120,11 +120,6 @@ pub(crate) fn most_frequent(
 impl Run {
     pub(crate) const fn is_rolling_back(&self) -> bool {
         matches!(self.stage, Stage::RollingBack { .. })
-    }
-
-    /// Whether its rollback concerns this request or limit.
-    pub(crate) fn undoes(&self, slot: &Slot) -> bool {
-        self.started.target.amount(slot).or(self.undone_edits.amount(slot)).is_some()
     }
 
     /// Whether an inconclusive analysis has left the run to the user.

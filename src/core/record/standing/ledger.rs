@@ -14,14 +14,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::live::{Facts, is_on_pod};
-use super::timeline::retained::{baselines, changes_no_pod, is_target_of};
-use crate::core::model::pod::PodView;
+use super::live::Facts;
+use super::timeline::retained::{baselines, is_target_of};
+use super::undo_plan::{Past, UndoPlan, within_limits};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::template_revision::{TemplateRevision, is_released_after};
-use crate::core::record::journal::{Run, RunSummary};
+use crate::core::record::journal::RunSummary;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::timeline::retained::RetainedRuns;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Ledger {
@@ -38,38 +37,20 @@ pub(super) struct Validated {
     pub run: u32,
 }
 
-/// A run whose values did not last, without those that a later run has validated.
+/// A run whose values did not last.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Undone {
     run: u32,
-    fate: Fate,
-    changes: BTreeMap<Slot, Change>,
+    /// Without the amounts that a later run has validated.
+    plan: UndoPlan,
+    /// The first later run that has validated another amount. From then on, a tried one may be a deliberate release.
+    replaced_by: BTreeMap<Slot, u32>,
+    /// Its values were taken back. Otherwise they were only left unvalidated.
+    is_rejected: bool,
     /// See [`is_part_deliberate`].
     is_part_deliberate: bool,
-    /// See [`RunStarted::only_lacked_room`](crate::core::record::journal::RunStarted::only_lacked_room).
+    /// It was a raise that has only lacked room, so a template with it moves the pods on purpose.
     only_lacked_room: bool,
-}
-
-/// What became of the values of a run that does not count as validated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
-    /// The run was aborted or superseded before its last step passed.
-    Abandoned,
-    /// It was rolled back before its last step passed.
-    Failed,
-    /// Its last step had passed, and then its values were taken back.
-    Retracted,
-    /// Its last step had passed, and then its rollback was aborted.
-    AbandonedAfterPassing,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Change {
-    tried: u64,
-    /// The value before it, or before the undone runs that led to it.
-    old: u64,
-    /// The first later run that has validated another value. From then on, `tried` may be a deliberate release.
-    replaced_by: Option<u32>,
 }
 
 /// The values that a rollback has restored.
@@ -98,122 +79,39 @@ pub(super) enum Rejected<'a> {
     },
 }
 
-impl Fate {
-    fn of(run: &RunSummary) -> Self {
-        let has_passed = run.has_passed();
-        let is_rolled_back = run.outcome.cause().is_some();
-        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
-        if has_passed && (is_rolled_back || is_superseded) {
-            Self::Retracted
-        } else if has_passed {
-            Self::AbandonedAfterPassing
-        } else if is_rolled_back {
-            Self::Failed
-        } else {
-            Self::Abandoned
-        }
-    }
-
-    const fn has_passed(self) -> bool {
-        matches!(self, Self::Retracted | Self::AbandonedAfterPassing)
-    }
-
-    /// Whether the values were taken back. Otherwise they were only left unvalidated.
-    const fn is_rejection(self) -> bool {
-        matches!(self, Self::Failed | Self::Retracted)
-    }
-}
-
 /// Whether a template that has only some values of a rolled-back run has chosen them. If they were deployed before the
 /// rollback, a hotfix of the others says nothing about them.
 pub(crate) fn is_part_deliberate(run: &RunSummary, revisions: &[TemplateRevision]) -> bool {
     !run.has_passed() || run.started.target.settings().any(|tried| is_released_after(revisions, &tried, run.ended))
 }
 
-/// Drops the old limits that are below a request which has been raised since. The other values can still go back.
-pub(crate) fn within_limits(mut old: ContainerResources, current: &ContainerResources) -> ContainerResources {
-    for (name, values) in &mut old {
-        let current = current.get(name).copied().unwrap_or_default();
-        while let Some((_, limit)) = current.overlaid(values).without_zero_limits().request_above_limit()
-            && values.get(limit).is_some()
-        {
-            values.set(limit, None);
-        }
-    }
-    old.retain(|_, values| !values.is_empty());
-    old
-}
-
 /// The numbers of the runs that have last validated a value.
 pub(crate) fn runs_with_validated_values(runs: &[RunSummary]) -> BTreeSet<u32> {
-    Ledger::of(runs).validated.values().map(|validated| validated.run).collect()
-}
-
-/// The validated values of the `earlier` runs that stand once `run` is rolled back. Of those that it undoes, only the ones
-/// that its pods had count.
-pub(crate) fn left_by_earlier_runs(run: &Run, earlier: &[RunSummary]) -> ContainerResources {
-    let summary = run.summary(run.started.run, run.at);
-    // Such a task names the amounts to restore.
-    let returns_to_baselines = run.started.task.before().is_none();
-
-    let mut left = ContainerResources::new();
-    for (slot, last) in Ledger::of(earlier).validated {
-        let before =
-            inherited(&summary, earlier, &slot).filter(|one| one.run != run.started.run && returns_to_baselines);
-        if let Some(Validated { amount, .. }) = if run.undoes(&slot) { before } else { Some(last) } {
-            left.set(Setting { slot, amount });
-        }
-    }
-    left
+    Ledger::of(runs, None).validated.values().map(|validated| validated.run).collect()
 }
 
 impl Ledger {
-    /// `runs` is oldest first.
-    pub(super) fn of(runs: &[RunSummary]) -> Self {
+    /// `runs` is oldest first. `present` has the workload as it is now.
+    pub(super) fn of(runs: &[RunSummary], present: Option<&Facts<'_>>) -> Self {
         let mut ledger = Self::default();
         for (index, run) in runs.iter().enumerate() {
-            if run.is_validated() { ledger.validate(run, &runs[..index]) } else { ledger.undo(run, &runs[..index]) }
+            if run.is_validated() {
+                ledger.validate(run, &runs[..index]);
+            } else {
+                ledger.undo(run, &runs[..index], present);
+            }
         }
         ledger
     }
 
-    /// Notes the undone runs of which a later release has brought some values.
-    pub(super) fn with_releases(mut self, runs: &[RunSummary], revisions: &[TemplateRevision]) -> Self {
-        for undone in &mut self.undone {
-            let Some(run) = RetainedRuns(runs).get(undone.run) else { continue };
-            undone.is_part_deliberate = is_part_deliberate(run, revisions);
-        }
-        self
+    /// The plans of the undone runs whose amounts in this slot no later run has replaced, newest first.
+    pub(super) fn open_plans(&self, slot: &Slot) -> impl Iterator<Item = &UndoPlan> {
+        self.undone.iter().rev().filter(|undone| !undone.replaced_by.contains_key(slot)).map(|undone| &undone.plan)
     }
 
-    /// A raise that has lacked room is rejected after all while a pod finds no node.
-    pub(super) fn with_pods(mut self, pods: &[&PodView]) -> Self {
-        if pods.iter().any(|pod| pod.unschedulable.is_some()) {
-            self.undone.iter_mut().for_each(|undone| undone.only_lacked_room = false);
-        }
-        self
-    }
-
-    /// An undo does not bring back an earlier cut that the pods have lost, as after `helm rollback`. It returns to the
-    /// template's amount, which the pods now have.
-    pub(super) fn without_lost_cuts(mut self, facts: &Facts<'_>) -> Self {
-        for undone in &mut self.undone {
-            let Some(run) = RetainedRuns(facts.runs).get(undone.run) else { continue };
-            // Such a task names the amounts to restore.
-            if run.started.task.before().is_some() || facts.pods.is_empty() {
-                continue;
-            }
-
-            for (slot, change) in &mut undone.changes {
-                let Some(amount) = run.started.template.given(slot) else { continue };
-                let original = Setting { slot: slot.clone(), amount };
-                let is_back = facts.template.gives(&original) && facts.pods.iter().all(|pod| is_on_pod(pod, &original));
-                if is_back && amount > change.old && amount != change.tried {
-                    change.old = amount;
-                }
-            }
-        }
-        self
+    /// Whether a run has left this amount on the pods, without validating or rejecting it.
+    pub(super) fn is_abandoned(&self, slot: &Slot, amount: u64) -> bool {
+        self.undone.iter().rfind(|undone| undone.plan.replaces(slot, amount)).is_some_and(|undone| !undone.is_rejected)
     }
 
     /// A run decides on every slot of its containers: it validates its target, and the other slots keep only what its
@@ -245,110 +143,60 @@ impl Ledger {
     /// replaced.
     fn overrule_undone(&mut self, run: &RunSummary, slot: &Slot, amount: u64) {
         self.forget_undone(slot, amount);
-        for change in self.undone.iter_mut().filter_map(|undone| undone.changes.get_mut(slot)) {
+        for undone in &mut self.undone {
             // The run that adopts the restored value ends the undo only if it succeeds.
-            if change.old != amount || run.outcome == RunOutcome::Persisted {
-                change.replaced_by.get_or_insert(run.started.run);
+            let is_restored = undone.plan.old_values().any(|old| old.slot == *slot && old.amount == amount);
+            if !is_restored || run.outcome == RunOutcome::Persisted {
+                undone.replaced_by.entry(slot.clone()).or_insert(run.started.run);
             }
         }
     }
 
     fn forget_undone(&mut self, slot: &Slot, tried: u64) {
-        for undone in &mut self.undone {
-            if undone.changes.get(slot).is_some_and(|change| change.tried == tried) {
-                undone.changes.remove(slot);
-            }
-        }
+        self.undone.iter_mut().for_each(|undone| undone.plan.spare(slot, tried));
     }
 
-    fn undo(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
+    /// Adds a run that does not count as validated, and returns its plan.
+    pub(super) fn undo(&mut self, run: &RunSummary, earlier: &[RunSummary], present: Option<&Facts<'_>>) -> &UndoPlan {
         for edit in run.undone_edits.settings() {
             self.validated.remove(&edit.slot);
             let before_edits = inherited(run, earlier, &edit.slot).filter(|validated| validated.run != run.started.run);
             self.validated.extend(before_edits.map(|validated| (edit.slot, validated)));
         }
-        let fate = Fate::of(run);
-        let mut changes = BTreeMap::new();
-        // No manifest gets an old value that the rollback has found dangerous.
-        for tried in run.started.target.settings().filter(|tried| !run.started.keeps(&tried.slot)) {
-            if let Some(change) = self.undo_setting(run, fate, &tried) {
-                changes.insert(tried.slot, change);
+        for Setting { slot, .. } in run.started.target.settings().filter(|tried| !run.started.keeps(&tried.slot)) {
+            if let Some(amount) = accepted_before(run, &slot) {
+                self.forget_undone(&slot, amount);
             }
         }
-        let only_lacked_room = run.started.only_lacked_room(&run.outcome, &run.steps);
-        self.undone.push(Undone { run: run.started.run, only_lacked_room, fate, changes, is_part_deliberate: false });
-        self.undo_runs_between(run, earlier);
-    }
 
-    /// After `--to-run`, the template or a manifest may have the amounts of any run since then.
-    fn undo_runs_between(&mut self, run: &RunSummary, earlier: &[RunSummary]) {
-        let task = &run.started.task;
-        let Some((number, before)) = task.returns_to().zip(task.before()) else { return };
-        let destination = RetainedRuns(earlier).get(number);
-        let between = earlier.iter().filter(|other| other.started.run > number).map(|other| &other.started.target);
+        let plan = UndoPlan::of_run(run, &Past { earlier, ledger: self, present });
+        let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
+        let is_rejected = run.outcome.cause().is_some() || (run.has_passed() && is_superseded);
 
-        for source in between.chain([&run.started.template]) {
-            let mut changes = BTreeMap::new();
-            for Setting { slot, .. } in run.started.target.settings().filter(|one| !run.started.keeps(&one.slot)) {
-                let Some((tried, old)) = source.amount(&slot).zip(before.amount(&slot)) else { continue };
-                if tried != old && !destination.is_some_and(|run| run.has_left_in_template(&slot, tried)) {
-                    changes.insert(slot, Change { tried, old, replaced_by: None });
-                }
+        // A validated value ends if the rollback does not lead back to it.
+        if is_rejected && run.has_passed() && run.started.task.before().is_none() {
+            for old in plan.old_values() {
+                self.validated.retain(|slot, validated| *slot != old.slot || validated.amount == old.amount);
             }
-            self.undone.push(Undone {
-                run: run.started.run,
-                fate: Fate::of(run),
-                changes,
-                is_part_deliberate: false,
-                only_lacked_room: false,
-            });
-        }
-    }
-
-    /// `None` if the run has changed nothing in this slot, or has only tried the validated value again.
-    fn undo_setting(&mut self, run: &RunSummary, fate: Fate, tried: &Setting) -> Option<Change> {
-        let slot = &tried.slot;
-        if let Some(old) = run.started.task.before().and_then(|before| before.amount(slot)) {
-            self.forget_undone(slot, old);
-            return Some(Change { tried: tried.amount, old, replaced_by: None });
         }
 
-        // What the template and all pods had before a validated run is what its rollback restores.
-        if fate.has_passed()
-            && let Some(in_template) = run.started.template.given(slot)
-            && baselines(run, slot).all(|old| old == Some(in_template))
-        {
-            self.forget_undone(slot, in_template);
-        }
-        let olds = amounts_before(run, fate, slot).into_iter().map(|old| self.trace_back(slot, old));
-        let olds = olds.filter(|old| *old != tried.amount).collect::<Vec<_>>();
-        let most_frequent = *olds.first()?;
-        let validated = self.validated.get(slot).map(|validated| validated.amount);
-        let validated_old = validated.filter(|amount| olds.contains(amount));
-        if run.started.template.is_return_from_cut(validated_old, tried) {
-            return None;
-        }
-        if fate == Fate::Retracted && validated_old.is_none() {
-            // The rollback does not lead back to the validated value.
-            self.validated.remove(slot);
-        } else if validated == Some(tried.amount) {
-            return None;
-        }
-        Some(Change { tried: tried.amount, old: validated_old.unwrap_or(most_frequent), replaced_by: None })
-    }
-
-    /// What `amount` has replaced, if it is only that of an undone run.
-    fn trace_back(&self, slot: &Slot, amount: u64) -> u64 {
-        let mut changes = self.undone.iter().rev().filter_map(|undone| undone.changes.get(slot));
-        let change = changes.find(|change| change.tried == amount && change.replaced_by.is_none());
-        change.map_or(amount, |change| change.old)
+        let lacks_node = present.is_some_and(|facts| facts.pods.iter().any(|pod| pod.unschedulable.is_some()));
+        let undone = Undone {
+            run: run.started.run,
+            plan,
+            replaced_by: BTreeMap::new(),
+            is_rejected,
+            is_part_deliberate: present.is_some_and(|facts| is_part_deliberate(run, facts.revisions)),
+            only_lacked_room: run.started.only_lacked_room(&run.outcome, &run.steps) && !lacks_node,
+        };
+        &self.undone.push_mut(undone).plan
     }
 
     /// The old values for the selected rejected ones. Of two runs on one slot, the later counts.
     pub(super) fn restored(&self, selection: Rejected<'_>) -> Option<Restored> {
         let mut last_run = None;
         let mut values = ContainerResources::new();
-        for undone in self.undone.iter().filter(|undone| undone.fate.is_rejection()) {
+        for undone in self.undone.iter().filter(|undone| undone.is_rejected) {
             for old in selection.old_values(undone) {
                 last_run = last_run.max(Some(undone.run));
                 values.set(old);
@@ -364,30 +212,27 @@ impl Ledger {
 impl Rejected<'_> {
     /// The old values for the selected changes of one run.
     fn old_values(self, undone: &Undone) -> Vec<Setting> {
-        if undone.only_lacked_room && matches!(self, Self::InTemplate(_) | Self::InManifest { .. }) {
+        let is_in_force = |old: &Setting| self.is_in_force(undone, &old.slot);
+        let (Self::InTemplate(source) | Self::InManifest { manifest: source, .. }) = self else {
+            return undone.plan.old_values().filter(is_in_force).collect();
+        };
+
+        let has_chosen_some =
+            undone.is_part_deliberate && undone.plan.old_values().filter(is_in_force).any(|old| source.gives(&old));
+        if undone.only_lacked_room || has_chosen_some {
             return Vec::new();
         }
-
-        let changes = undone.changes.iter().filter(|(slot, change)| self.is_in_force(undone.run, slot, change));
-        let mut changes = changes.collect::<Vec<_>>();
-        if let Self::InTemplate(source) | Self::InManifest { manifest: source, .. } = self {
-            let current = |slot: &Slot| source.given(slot);
-            if undone.is_part_deliberate && changes.iter().any(|(slot, change)| current(slot) == Some(change.old)) {
-                return Vec::new();
-            }
-            changes.retain(|(slot, change)| current(slot) == Some(change.tried));
-        }
-        changes.into_iter().map(|(slot, change)| Setting { slot: slot.clone(), amount: change.old }).collect()
+        undone.plan.replacing(source).filter(is_in_force).collect()
     }
 
-    /// Whether the rejection of a change by this run still counts.
-    fn is_in_force(self, run: u32, slot: &Slot, change: &Change) -> bool {
-        let Some(replaced_by) = change.replaced_by else { return true };
+    /// Whether the run's rejection of a value still counts.
+    fn is_in_force(self, undone: &Undone, slot: &Slot) -> bool {
+        let Some(&replaced_by) = undone.replaced_by.get(slot) else { return true };
         match self {
             Self::All => true,
             Self::Unreplaced | Self::InTemplate(_) => false,
             Self::InManifest { committed, standing, .. } => {
-                let is_stale = committed.is_some_and(|committed| (run..replaced_by).contains(&committed));
+                let is_stale = committed.is_some_and(|committed| (undone.run..replaced_by).contains(&committed));
                 is_stale && standing.amount(slot).is_none()
             }
         }
@@ -413,20 +258,10 @@ fn inherited(run: &RunSummary, earlier: &[RunSummary], slot: &Slot) -> Option<Va
     candidates.max_by_key(|validated| validated.run)
 }
 
-/// The amounts that an undone run has replaced in a slot, most frequent first.
-fn amounts_before(run: &RunSummary, fate: Fate, slot: &Slot) -> Vec<u64> {
-    let mut amounts = baselines(run, slot).flatten().collect::<Vec<_>>();
-    // What a pod only happened to have is not for a manifest.
-    if !fate.has_passed()
-        && let Some(by_hand) = run.started.resized_by_hand.amount(slot)
-    {
-        let in_template = run.started.template.given(slot);
-        amounts = amounts.into_iter().filter_map(|old| if old <= by_hand { in_template } else { Some(old) }).collect();
-    }
-
-    // Such a run only takes values into the template.
-    if run.baselines.is_empty() || (changes_no_pod(run) && fate.has_passed()) {
-        amounts.extend(run.started.template.given(slot));
-    }
-    amounts
+/// The amount that the run's rollback restores, even if an earlier run has rejected it: one that its task names, or that
+/// the template and all pods had before it passed.
+fn accepted_before(run: &RunSummary, slot: &Slot) -> Option<u64> {
+    let named = run.started.task.before().and_then(|before| before.amount(slot));
+    let in_template = run.started.template.given(slot).filter(|_| run.has_passed());
+    named.or_else(|| in_template.filter(|amount| baselines(run, slot).all(|old| old == Some(*amount))))
 }

@@ -28,6 +28,7 @@
 //! | Was a value denied, rolled back or reverted? | `ValueTimelines::rejections` |
 //! | May `recommend` lower a value? | `ValueTimelines::holds` |
 //! | What does a rollback undo, and which steps remain? | `Undo::of` in `core/rollout/undo/`, from `timeline/changes.rs` |
+//! | To which amount does an undo return? | `UndoPlan` |
 //! | Has git replaced a value, before any deploy? | `SourceHistory`, which only `commit` can read |
 //! | Since when has a container had its values? | `RetainedRuns::time_in_force` |
 //! | Which values and metrics is a canary compared with? | `RetainedRuns::trace` |
@@ -50,6 +51,7 @@ mod pod_only;
 mod proposal;
 pub(crate) mod source_history;
 pub(crate) mod timeline;
+pub(crate) mod undo_plan;
 mod workload_facts;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,12 +61,13 @@ use self::lapse::ValuesError;
 pub(crate) use self::lapse::{Lapse, LapseReason};
 pub(crate) use self::ledger::Restored;
 use self::ledger::{Ledger, Rejected};
-pub(crate) use self::ledger::{is_part_deliberate, left_by_earlier_runs, runs_with_validated_values, within_limits};
+pub(crate) use self::ledger::{is_part_deliberate, runs_with_validated_values};
 use self::live::Facts;
 pub(crate) use self::live::is_on_pod;
 pub(crate) use self::manifest::{foreign_values, unseen_raises};
 pub(crate) use self::proposal::ProposalVerdict;
 use self::timeline::{Cut, ValueTimelines, without_old_releases};
+pub(crate) use self::undo_plan::{UndoPlan, within_limits};
 pub(crate) use self::workload_facts::WorkloadFacts;
 use super::journal::{CompactedHistory, Record, Run, RunSummary, Stage};
 use super::run::outcome::RunOutcome;
@@ -187,8 +190,7 @@ impl Standing {
     }
 
     fn of_facts(facts: &Facts<'_>) -> Self {
-        let ledger = Ledger::of(facts.runs).with_releases(facts.runs, facts.revisions).with_pods(facts.pods);
-        let ledger = ledger.without_lost_cuts(facts);
+        let ledger = Ledger::of(facts.runs, Some(facts));
         let restored = ledger.restored(Rejected::InTemplate(facts.template));
         let containers = ledger.validated.keys().map(|slot| slot.container.clone()).collect::<BTreeSet<_>>();
         let mut standing = Self { restored, timelines: ValueTimelines::of(facts), ledger, ..Self::default() };

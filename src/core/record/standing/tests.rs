@@ -207,7 +207,7 @@ fn a_rejection_lasts_until_a_later_run_validates_the_slot(
 ) {
     let runs =
         ["validated cpu=50m", "undone cpu=40m / cpu=50m", "validated cpu=60m / cpu=50m", "validated cpu=40m / cpu=60m"];
-    let ledger = Ledger::of(&record(&runs[..run_count]).all_runs());
+    let ledger = Ledger::of(&record(&runs[..run_count]).all_runs(), None);
     let amounts = ledger.validated.values().map(|validated| validated.amount).collect::<Vec<_>>();
     assert_eq!(amounts, [millicores]);
     let expected = restored.map(|text| Restored { run: 2, values: values("", text) });
@@ -219,7 +219,7 @@ fn a_pod_that_was_added_between_two_runs_costs_no_value() {
     let mut runs = record(&["validated cpu=50m", "validated mem=96Mi / cpu=50m"]).all_runs();
     runs[1].baselines.insert(0, (whole(""), 2));
     let slot = Slot { container: "app".to_owned(), key: ResourceKey::RequestsCpu };
-    assert_eq!(Ledger::of(&runs).validated[&slot], Validated { amount: 50, run: 1 });
+    assert_eq!(Ledger::of(&runs, None).validated[&slot], Validated { amount: 50, run: 1 });
 }
 
 #[rstest]

@@ -2,10 +2,10 @@
 
 use std::sync::OnceLock;
 
-use super::Standing;
+use super::{Standing, UndoPlan};
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::Record;
+use crate::core::record::journal::{Record, Run};
 
 pub(crate) struct WorkloadFacts<'a> {
     pub workload: &'a WorkloadView,
@@ -38,6 +38,13 @@ impl<'a> WorkloadFacts<'a> {
 
     pub(crate) fn standing(&self) -> &Standing {
         self.standing.get_or_init(|| Standing::of(self.record, Some(self.workload), &self.replicas))
+    }
+
+    /// `run` is the last one, or the one that a rollback is about to record.
+    pub(crate) fn undo_plan(&self, run: &Run) -> UndoPlan {
+        let mut earlier = self.record.all_runs();
+        earlier.retain(|other| other.started.run < run.started.run);
+        UndoPlan::of_rollback(run, &earlier)
     }
 
     pub(crate) fn into_standing(mut self) -> Standing {

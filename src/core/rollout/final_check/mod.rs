@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 pub(crate) use self::again::check_again;
-use self::rollback::ChangedValues;
+use self::rollback::AffectedPods;
 use crate::core::base::time::elapsed;
 use crate::core::model::pod::resize;
 use crate::core::model::pod::{ContainerView, PodView, has_older_template};
@@ -282,14 +282,15 @@ impl<'a> Live<'a> {
     }
 
     fn after_rollback(&self, run: &Run, cause: &Cause, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
-        let values = ChangedValues::of(run, self.workload);
+        let plan = self.facts.undo_plan(run);
+        let values = AffectedPods::of(run, self.workload, &plan);
         let is_requested = matches!(cause, Cause::Requested { .. });
-        let kept = self.named(|pod| values.are_on(pod));
+        let kept = self.named(|pod| values.includes(pod));
         let from_before = self
-            .named(|pod| resize::reports_values(pod, &run.started.target) && !values.are_on(pod))
+            .named(|pod| resize::reports_values(pod, &run.started.target) && !values.includes(pod))
             .filter(|_| is_requested);
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
-        let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
+        let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.includes(pod);
         let earlier =
             self.facts.record.compacted.runs.iter().rfind(|run| run.leaves_values()).filter(|run| run.is_validated());
         let brings_values = is_requested && values.any_is_in_template() && self.awaits_new_pods();

@@ -1,6 +1,5 @@
 //! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::core::model::pod::PodView;
@@ -8,35 +7,35 @@ use crate::core::model::pod::pod_health::restart_counts;
 use crate::core::model::pod::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
-use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage, most_frequent};
+use crate::core::record::journal::{PodDisposition, RecordedPod, Run, Stage};
 use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::run::pause::ResizeEffect;
-use crate::core::record::standing::is_part_deliberate;
-use crate::core::record::standing::within_limits;
+use crate::core::record::standing::{UndoPlan, WorkloadFacts, is_part_deliberate, within_limits};
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
-/// The values that a run changed.
-pub(crate) struct ChangedValues<'a> {
+/// Finds the pods that have the values of a run.
+pub(crate) struct AffectedPods<'a> {
     run: &'a Run,
     workload: &'a WorkloadView,
-    /// The most frequent baseline of the original pods, which stands in for that of a pod created later.
-    usual_baseline: ContainerResources,
+    /// For the pods that were created later, and so have no baseline of their own.
+    plan: &'a UndoPlan,
 }
 
 /// One changed request or limit: its container, its key, the run's value and the old one.
 type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 
-impl<'a> ChangedValues<'a> {
-    pub(crate) fn of(run: &'a Run, workload: &'a WorkloadView) -> Self {
-        if let Some(before) = run.started.task.before() {
-            return Self { run, workload, usual_baseline: before.clone() };
-        }
+impl<'a> AffectedPods<'a> {
+    pub(crate) const fn of(run: &'a Run, workload: &'a WorkloadView, plan: &'a UndoPlan) -> Self {
+        Self { run, workload, plan }
+    }
 
-        let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
-        let has_original = run.pods.values().any(|pod| !pod.is_late);
-        let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
-        let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
-        Self { run, workload, usual_baseline: usual.map_or_default(|(baseline, _)| baseline) }
+    /// Those of the `values` that the plan replaces on a new pod.
+    fn planned(&self, values: &'a ContainerResources) -> impl Iterator<Item = Change<'a>> {
+        let all = values.iter().flat_map(|(name, values)| values.present().map(move |(key, value)| (name, key, value)));
+        all.filter_map(|(name, key, value)| {
+            let old = self.plan.for_new_pod(&Slot { container: name.clone(), key })?.old;
+            (old != Some(value)).then_some((name, key, value, old))
+        })
     }
 
     /// The values that the run set on the pod.
@@ -50,16 +49,7 @@ impl<'a> ChangedValues<'a> {
         let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
         let has_moved =
             self.run.outcome().is_some_and(|outcome| self.run.started.only_lacked_room(outcome, &self.run.steps));
-        let baseline = (is_newer && !has_moved).then_some(&self.usual_baseline);
-        let all = baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline));
-        all.filter(|change| !self.only_ends_earlier_cut(*change))
-    }
-
-    /// A task that names the values from before its change restores them, whatever the template had at its start.
-    fn only_ends_earlier_cut(&self, (name, key, value, old): Change<'_>) -> bool {
-        let started = &self.run.started;
-        let new = Setting { slot: Slot { container: name.clone(), key }, amount: value };
-        started.task.before().is_none() && started.template.is_return_from_cut(old, &new)
+        self.planned(&self.run.started.target).filter(move |_| is_newer && !has_moved)
     }
 
     /// The run's values that the pod was created with, and still has. So too the undone edits on a pod that the run has not
@@ -75,7 +65,7 @@ impl<'a> ChangedValues<'a> {
         if pod.node.is_none() || self.keeps_some_on_purpose(pod) {
             return Vec::new();
         }
-        let all = self.usual_changes(pod).chain(changes(&self.run.undone_edits, &self.usual_baseline));
+        let all = self.usual_changes(pod).chain(self.planned(&self.run.undone_edits));
         let mut inherited = all.filter(is_inherited).collect::<Vec<_>>();
 
         let old: ContainerResources = inherited.iter().filter_map(old_setting).collect();
@@ -88,7 +78,7 @@ impl<'a> ChangedValues<'a> {
     /// `--to-run` replaces any amount that a pod has during it. Afterwards, only the amounts that it has found count.
     fn since_run(&self, pod: &PodView) -> Vec<Change<'_>> {
         let started = &self.run.started;
-        let all = changes(&started.target, &self.usual_baseline).filter_map(|(name, key, tried, old)| {
+        let all = self.planned(&started.target).filter_map(|(name, key, tried, old)| {
             let amount = pod.containers.get(name.as_str())?.desired.get(key)?;
             let was_found =
                 amount == tried || started.template.given(&Slot { container: name.clone(), key }) == Some(amount);
@@ -104,22 +94,12 @@ impl<'a> ChangedValues<'a> {
         self.own_changes(pod).next().is_some()
     }
 
-    pub(crate) fn are_on(&self, pod: &PodView) -> bool {
+    pub(crate) fn includes(&self, pod: &PodView) -> bool {
         self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
     }
 
-    /// The old amounts for those of the run that the template has.
-    pub(crate) fn to_restore_in_template(&self) -> ContainerResources {
-        let in_template = changes(&self.run.started.target, &self.usual_baseline).filter(|(name, key, value, _)| {
-            self.workload.template.get(*name).is_some_and(|values| values.get(*key) == Some(*value))
-        });
-        let old =
-            in_template.filter(|change| !self.only_ends_earlier_cut(*change)).filter_map(|change| old_setting(&change));
-        within_limits(old.filter(|old| !self.run.started.keeps(&old.slot)).collect(), &self.workload.template)
-    }
-
     pub(super) fn any_is_in_template(&self) -> bool {
-        changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
+        self.planned(&self.run.started.target).any(|(name, key, value, _)| {
             self.workload
                 .template
                 .get(name)
@@ -147,7 +127,6 @@ impl<'a> ChangedValues<'a> {
     /// such a pod, its recorded baseline has them too.
     pub(crate) fn inheriting_pods<'p>(
         &self,
-        workload: &WorkloadView,
         pods: impl Iterator<Item = &'p PodView>,
     ) -> Vec<(&'p PodView, ContainerResources)> {
         let with_baseline = |pod: &'p PodView| {
@@ -164,7 +143,7 @@ impl<'a> ChangedValues<'a> {
             }
             Some((pod, baseline))
         };
-        pods.filter(|pod| workload.has_replica(pod)).filter_map(with_baseline).collect()
+        pods.filter(|pod| self.workload.has_replica(pod)).filter_map(with_baseline).collect()
     }
 }
 
@@ -191,20 +170,23 @@ pub(crate) fn has_value(pod: &PodView, Setting { slot, amount }: &Setting) -> bo
 }
 
 /// Whether a rollback would restore any of these pods.
-pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
-    let values = ChangedValues::of(run, workload);
-    pods.iter().any(|pod| workload.has_replica(pod) && values.are_on(pod))
+pub(crate) fn has_pods_to_restore(run: &Run, facts: &WorkloadFacts<'_>) -> bool {
+    let plan = facts.undo_plan(run);
+    facts.replicas.iter().any(|pod| AffectedPods::of(run, facts.workload, &plan).includes(pod))
 }
 
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
 /// values, and without those that are gone.
-pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
+pub(crate) fn with_current_pods(run: &Run, facts: &WorkloadFacts<'_>) -> Run {
+    let WorkloadFacts { workload, pods, .. } = facts;
+    let plan = &facts.undo_plan(run);
+    let spared =
+        StuckDeploy::of_rollback(run, plan, workload, pods.iter().copied()).filter(|deploy| !deploy.is_writable);
+    let to_resize = pods.iter().copied().filter(|pod| !spared.as_ref().is_some_and(|deploy| deploy.spares(pod)));
+    let inheriting = AffectedPods::of(run, workload, plan).inheriting_pods(to_resize);
+
     let mut current = run.clone();
-    let spared = StuckDeploy::of_rollback(run, workload, pods).filter(|deploy| !deploy.is_writable);
-    let to_resize = pods.iter().filter(|pod| !spared.as_ref().is_some_and(|deploy| deploy.spares(pod)));
-    let inheriting = ChangedValues::of(run, workload).inheriting_pods(workload, to_resize);
-    let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
-    current.pods = pods.iter().filter_map(recorded).collect();
+    current.pods = pods.iter().filter_map(|pod| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()))).collect();
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {
         let recorded = RecordedPod {
             is_from_adoption: false,

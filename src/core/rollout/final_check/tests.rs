@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{ContainerTermination, PodUid, ResizeCondition};
 use crate::core::record::journal::{Entry, Pace, RecordedPod, Rescue};
+use crate::core::record::standing::UndoPlan;
 use crate::core::rollout::control::tests::record;
 use crate::core::testing::{self, containers, parse_resources};
 
@@ -97,7 +98,7 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
     let run = ended(undone()).run.unwrap();
     let web = workload(NEW);
-    let found = ChangedValues::of(&run, &web).inheriting_pods(&web, pods.iter());
+    let found = AffectedPods::of(&run, &web, &UndoPlan::of_rollback(&run, &[])).inheriting_pods(pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 
@@ -108,8 +109,15 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
 fn a_newer_pod_gets_no_cut_that_the_template_never_had(#[case] template_at_start: &str, #[case] is_restored: bool) {
     let mut run = ended(undone()).run.unwrap();
     run.started.template = containers(&[("app", template_at_start)]);
+    run.started.resized_by_hand = containers(&[("app", OLD)]);
     let newer = pod(2, "requests.cpu=250m,limits.cpu=250m");
-    assert_eq!(rollback::has_pods_to_restore(&run, &workload("limits.cpu=250m"), &[newer]), is_restored);
+    assert_eq!(
+        rollback::has_pods_to_restore(
+            &run,
+            &WorkloadFacts::of(&workload("limits.cpu=250m"), &[newer], &Record::default())
+        ),
+        is_restored
+    );
 }
 
 #[test]
@@ -135,7 +143,7 @@ fn a_container_outside_the_template_does_not_hide_values_that_came_back(#[case] 
         recorded.baseline = containers(&[("app", OLD), ("mesh", OLD)]).into();
     }
     let released = PodView { containers: testing::pod(on_pod).containers, ..pod(2, NEW) };
-    assert!(rollback::has_pods_to_restore(&run, &workload(NEW), &[released]));
+    assert!(rollback::has_pods_to_restore(&run, &WorkloadFacts::of(&workload(NEW), &[released], &Record::default())));
 }
 
 #[test]
@@ -168,7 +176,7 @@ fn newer_pods_with_the_values_do_not_outvote_the_original_baseline() {
     let pods = [2, 3, 4].map(|index| pod(index, NEW));
     run.pods.extend(pods.iter().map(|pod| (pod.uid.clone(), late.clone())));
     let web = workload(NEW);
-    let found = ChangedValues::of(&run, &web).inheriting_pods(&web, pods.iter());
+    let found = AffectedPods::of(&run, &web, &UndoPlan::of_rollback(&run, &[])).inheriting_pods(pods.iter());
     assert_eq!(
         found.into_iter().map(|(_, baseline)| baseline).collect::<Vec<_>>(),
         vec![containers(&[("app", OLD)]); 3]

@@ -19,7 +19,6 @@ use crate::core::record::journal::adoption::{Adoption, AdoptionState};
 use crate::core::record::journal::{Entry, ExclusionReason, Stage};
 use crate::core::record::persist::ResourceBlock;
 use crate::core::record::run::outcome::{RunOutcome, StopReason};
-use crate::core::record::standing::left_by_earlier_runs;
 use crate::core::record::startup::{StartupCheck, StartupMode};
 use crate::core::rollout::adopt::{AdoptionOutcome, AdoptionRequest, AdoptionTask};
 use crate::core::rollout::event::Event;
@@ -197,8 +196,7 @@ impl Rollout {
 
     /// What the rollback takes back of a finished adoption.
     fn part_to_undo(&self, adoption: Adoption) -> Adoption {
-        let earlier = left_by_earlier_runs(&self.run, &self.history.runs);
-        adoption.without_earlier_runs(&self.run, &earlier).keeping(&self.run.started.kept)
+        self.undo_plan().apply_to_adoption(adoption)
     }
 
     /// Restores the template before the pods, so that new pods do not get the values again.

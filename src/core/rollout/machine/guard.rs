@@ -1,8 +1,9 @@
 //! The hazards of a run that is under way, and its response to them.
 //!
 //! Facts that take requests are read when a process resumes a run, before each selection of pods, after the last step,
-//! before the values are kept, and before a requested rollback lowers anything. An automatic rollback reads them while
-//! its patches are under way. The template and the pods are watched anyway, so they are judged whenever they change.
+//! before the values are kept, and before a requested rollback lowers anything or writes the template. An automatic
+//! rollback reads them while its patches are under way. The template and the pods are watched anyway, so they are judged
+//! whenever they change.
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::core::record::journal::adoption::{Adoption, AdoptionState};
 use crate::core::record::journal::{Entry, Nature, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::StopReason;
+use crate::core::record::standing::UndoPlan;
 use crate::core::rollout::effect::HazardQuery;
 use crate::core::rollout::machine::adopt::{NewPods, block_values};
 use crate::core::rollout::machine::reconciler::ProcessState;
@@ -101,7 +103,7 @@ impl Guard {
             {
                 Some(*readings)
             }
-            Reading::None | Reading::Awaited(_) | Reading::Received { .. } if query.write.lowered.is_empty() => {
+            Reading::None | Reading::Awaited(_) | Reading::Received { .. } if query.write.is_harmless() => {
                 Some(Readings::default())
             }
             Reading::None | Reading::Awaited(_) | Reading::Received { .. } => {
@@ -257,7 +259,8 @@ impl Rollout {
         };
         let write = match std::mem::replace(&mut guard.automatic, Naming::Done) {
             Naming::NotBegun => {
-                rollback_write(&self.run, &self.history.runs, workload, &replicas(workload, observation))
+                let plan = UndoPlan::of_rollback(&self.run, &self.history.runs);
+                rollback_write(&self.run, &plan, workload, &replicas(workload, observation))
             }
             Naming::Reading(write) => *write,
             Naming::Done => return Progress::Continue,
@@ -306,7 +309,7 @@ impl Rollout {
             Checkpoint::Persist => {
                 Write::new(&self.values_for_template(observation), [], std::slice::from_ref(&workload.template))
             }
-            Checkpoint::Undo => rollback_write(&self.run, &self.history.runs, workload, &replicas),
+            Checkpoint::Undo => rollback_write(&self.run, &self.undo_plan(), workload, &replicas),
         }
     }
 

@@ -19,7 +19,7 @@ use crate::core::record::run::outcome::RunOutcome;
 use crate::core::record::startup::StartupCheck;
 use crate::core::rollout::control::{lowered_by_rollback, resized_pods};
 use crate::core::rollout::event::Event;
-use crate::core::rollout::final_check::rollback::ChangedValues;
+use crate::core::rollout::final_check::rollback::AffectedPods;
 use crate::core::rollout::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 
@@ -119,8 +119,8 @@ impl Rollout {
 
         self.note_unready_pods(observation);
         let progress = self.guard(Checkpoint::Undo, observation, out);
-        // The increases of newer pods need not wait either. With an adoption, the template comes first.
-        if progress == Progress::Waiting && self.run.adoption.is_none() {
+        // The increases of newer pods need not wait either.
+        if progress == Progress::Waiting {
             self.roll_back_inheriting_pods(observation, out);
         }
         progress
@@ -192,16 +192,17 @@ impl Rollout {
     /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
     fn roll_back_inheriting_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let ObservedWorkload::Present(workload) = observation.workload else { return };
-        // Finding the usual baseline is not free, so the selected pods are examined only once.
+        // Making the plan is not free, so the selected pods are examined only once.
         let is_first_pass = !std::mem::replace(&mut self.has_examined_baselines, true);
         let candidates = self.pods.iter().filter(|(_, pod)| is_first_pass || pod.disposition.is_none());
         let mut candidates = candidates.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
         if candidates.peek().is_none() {
             return;
         }
-        let mut pods = ChangedValues::of(&self.run, workload).inheriting_pods(workload, candidates);
+        let plan = &self.undo_plan();
+        let mut pods = AffectedPods::of(&self.run, workload, plan).inheriting_pods(candidates);
         if !pods.is_empty()
-            && let Some(deploy) = StuckDeploy::of_rollback(&self.run, workload, observation.pods.values())
+            && let Some(deploy) = StuckDeploy::of_rollback(&self.run, plan, workload, observation.pods.values())
         {
             pods.retain(|(pod, _)| !deploy.spares(pod));
         }

@@ -6,7 +6,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::record::journal::RunSummary;
 use crate::core::record::persist::defaulting::with_live_requests;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::{Standing, is_on_pod};
+use crate::core::record::standing::{Standing, UndoPlan, is_on_pod};
 use crate::core::rollout::observation::Observation;
 
 impl Rollout {
@@ -15,6 +15,10 @@ impl Rollout {
         let own = RunSummary { outcome: outcome.clone(), ..self.run.summary(self.run.started.run, observation.now) };
         let pods = observation.pods.values().filter(|pod| pod.is_live()).collect::<Vec<_>>();
         Standing::after_run(own, &self.history, &current_template(self, observation), &pods)
+    }
+
+    pub(super) fn undo_plan(&self) -> UndoPlan {
+        UndoPlan::of_rollback(&self.run, &self.history.runs)
     }
 
     /// The run's target, and the other values that stand with it and that the pods have.

@@ -3,7 +3,7 @@
 //! The last change is not always the last run: a deploy may have made it, or several runs of one pull request together.
 //! By now the change may also have reached the template and git, which a resize does not restore. This module finds the
 //! change in the timelines of the values, and derives the remaining steps from what the template and the pods have now.
-//! Every command that undoes a change or suggests an undo asks here.
+//! `UndoPlan` has the amount to which each value returns.
 //!
 //! In this example, a request was lowered from 300m to 150m, and Argo CD deploys the template:
 //!
@@ -31,7 +31,7 @@ pub(crate) use self::obstacle::TemplateFate;
 pub(crate) use self::start::{RollbackScope, SelectedRollback};
 pub(crate) use self::steps::{UndoStep, is_stuck};
 pub(crate) use self::write::rollback_write;
-use super::final_check::rollback::{ChangedValues, has_value};
+use super::final_check::rollback::{AffectedPods, has_value};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod::resize::reports_values;
 use crate::core::model::resources::restrict_to_keys;
@@ -82,6 +82,7 @@ pub(crate) enum Rollback {
 
 /// A workload as it is now.
 struct Situation<'a> {
+    facts: &'a WorkloadFacts<'a>,
     last_run: Option<&'a Run>,
     standing: &'a Standing,
     workload: &'a WorkloadView,
@@ -92,7 +93,7 @@ struct Situation<'a> {
 impl Undo {
     pub(crate) fn of(facts: &WorkloadFacts<'_>, now: Timestamp) -> Self {
         let (workload, standing, last_run) = (facts.workload, facts.standing(), facts.record.run.as_ref());
-        let situation = Situation { last_run, standing, workload, pods: &facts.replicas };
+        let situation = Situation { facts, last_run, standing, workload, pods: &facts.replicas };
         let change = situation.last_change(now);
         let obstacle = change.and_then(|change| situation.obstacle(change));
         let is_traceless = change.is_none_or(|change| situation.is_traceless(change));
@@ -255,8 +256,8 @@ impl<'a> Situation<'a> {
         let Some(run) = self.last_run.filter(|run| run.is_ended()) else { return Vec::new() };
         let pods = self.pods.iter().copied();
         if run.outcome().and_then(RunOutcome::cause).is_some() && !run.started.task.is_adoption() {
-            let values = ChangedValues::of(run, self.workload);
-            return pods.filter(|pod| values.are_on(pod)).collect();
+            let plan = self.facts.undo_plan(run);
+            return pods.filter(|pod| AffectedPods::of(run, self.workload, &plan).includes(pod)).collect();
         }
 
         let undone = self.changes().by_run.as_ref().filter(|change| change.is_undone());

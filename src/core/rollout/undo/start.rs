@@ -3,12 +3,11 @@
 use jiff::Timestamp;
 
 use super::{Rollback, Undo};
-use crate::core::model::pod::PodView;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::command;
-use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::{Append, Record, Run, RunTask};
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::record::standing::timeline::{Change, ReplacedEdits};
 use crate::core::rollout::control::{ControlAction, ControlError, ControlIntent};
 use crate::core::rollout::final_check::rollback::{has_pods_to_restore, with_current_pods};
@@ -33,9 +32,7 @@ impl Undo {
     pub(crate) fn select(
         &self,
         scope: RollbackScope,
-        record: &Record,
-        workload: &WorkloadView,
-        pods: &[PodView],
+        facts: &WorkloadFacts<'_>,
         now: Timestamp,
     ) -> Result<SelectedRollback, ControlError> {
         if let Some(obstacle) = self.obstacle.as_ref().filter(|_| scope == RollbackScope::Name) {
@@ -43,21 +40,17 @@ impl Undo {
         }
 
         let selected = match (scope, self.rollback, &self.change) {
-            (RollbackScope::Name, Rollback::NewRun, Some(change)) => {
-                start_run(change, None, record, workload, pods, now)?
-            }
+            (RollbackScope::Name, Rollback::NewRun, Some(change)) => start_run(change, None, facts, now)?,
             (RollbackScope::Name | RollbackScope::File, ..) if self.is_overtaken => {
                 let restore = self.decreases().into_iter().find_map(|decrease| decrease.restore);
                 let undo =
                     restore.filter(|_| !self.can_roll_back()).unwrap_or_else(|| command("rollback", &self.workload));
                 return Err(ControlError::Overtaken { undo: Box::new(undo) });
             }
-            (RollbackScope::Name, Rollback::Nothing, _) => return Err(self.why_nothing(record)),
-            (RollbackScope::Name | RollbackScope::File | RollbackScope::Branch, ..) => {
-                self.reopen(scope, record, workload, pods)?
-            }
+            (RollbackScope::Name, Rollback::Nothing, _) => return Err(self.why_nothing(facts.record)),
+            (RollbackScope::Name | RollbackScope::File | RollbackScope::Branch, ..) => self.reopen(scope, facts)?,
         };
-        Ok(SelectedRollback { run: with_current_pods(&selected.run, workload, pods), ..selected })
+        Ok(SelectedRollback { run: with_current_pods(&selected.run, facts), ..selected })
     }
 
     fn why_nothing(&self, record: &Record) -> ControlError {
@@ -67,14 +60,9 @@ impl Undo {
         ControlAction::RollBack.select(record, false).err().unwrap_or(ControlError::Undone)
     }
 
-    fn reopen(
-        &self,
-        scope: RollbackScope,
-        record: &Record,
-        workload: &WorkloadView,
-        pods: &[PodView],
-    ) -> Result<SelectedRollback, ControlError> {
-        let has_pods = record.run.as_ref().is_some_and(|run| has_pods_to_restore(run, workload, pods));
+    fn reopen(&self, scope: RollbackScope, facts: &WorkloadFacts<'_>) -> Result<SelectedRollback, ControlError> {
+        let record = facts.record;
+        let has_pods = record.run.as_ref().is_some_and(|run| has_pods_to_restore(run, facts));
         let (run, intent) = ControlAction::RollBack.select_given_pods(record, false, has_pods)?;
 
         let mut intent = intent.undoing_edits(run, self.edits(scope, run));
@@ -106,13 +94,12 @@ impl Undo {
 pub(super) fn start_run(
     change: &Change,
     to_run: Option<u32>,
-    record: &Record,
-    workload: &WorkloadView,
-    pods: &[PodView],
+    facts: &WorkloadFacts<'_>,
     now: Timestamp,
 ) -> Result<SelectedRollback, ControlError> {
+    let WorkloadFacts { workload, record, .. } = *facts;
     let replaced = ReplacedEdits { edits: change.new_values(), before: change.old_values() };
-    let before = complete_values(&replaced.before, workload, pods);
+    let before = complete_values(&replaced.before, facts);
     let values = Recommendation::new(workload.reference.clone(), replaced.edits.clone()).ok();
     let (before, values) =
         before.zip(values).ok_or_else(|| ControlError::NotRestorable { old: replaced.before.clone() })?;
@@ -135,10 +122,9 @@ pub(super) fn start_run(
 
 /// The `old` values beside the others of the template, or else beside those of the pods, which may have an unadopted run.
 /// `None` if a request would be above its limit.
-fn complete_values(old: &ContainerResources, workload: &WorkloadView, pods: &[PodView]) -> Option<ContainerResources> {
-    let replicas = pods.iter().filter(|pod| workload.has_replica(pod));
-    let on_pods = replicas.map(|pod| overlaid(&pod.desired_of(old.keys()), old));
-    overlaid(&workload.template, old).or_else(|| on_pods.collect::<Option<Vec<_>>>()?.into_iter().min())
+fn complete_values(old: &ContainerResources, facts: &WorkloadFacts<'_>) -> Option<ContainerResources> {
+    let on_pods = facts.replicas.iter().map(|pod| overlaid(&pod.desired_of(old.keys()), old));
+    overlaid(&facts.workload.template, old).or_else(|| on_pods.collect::<Option<Vec<_>>>()?.into_iter().min())
 }
 
 fn overlaid(current: &ContainerResources, old: &ContainerResources) -> Option<ContainerResources> {

@@ -7,9 +7,10 @@ use super::{Situation, Undo};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, format_values};
 use crate::core::model::suggestion::Purpose;
-use crate::core::model::suggestion::{Suggestion, Verb, keeping};
+use crate::core::model::suggestion::{Suggestion, Verb, command, keeping};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::hazards::describe_kept;
+use crate::core::preflight::next_pod::AdmissionObjection;
 use crate::core::record::journal::{KeptValue, Run, Stage};
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
@@ -25,7 +26,7 @@ pub(crate) enum UndoStep {
         owner: String,
         values: ContainerResources,
     },
-    /// A hazard keeps the rollback from lowering a value. The sentence has its remedy.
+    /// A hazard keeps the rollback from restoring a value. The sentence has its remedy.
     RemoveHazard(String),
 }
 
@@ -40,6 +41,14 @@ impl Undo {
 
     pub(crate) fn eviction(&self) -> Option<Suggestion> {
         self.commands().into_iter().find(|command| command.verb == Verb::Evict)
+    }
+
+    /// An evicted pod would never be replaced, so its eviction gives way to the advice and a retry of the rollback.
+    pub(crate) fn forgo_eviction(&mut self, objection: &AdmissionObjection) {
+        self.steps.retain(|step| !matches!(step, UndoStep::Run(command) if command.verb == Verb::Evict));
+        let advice = format!("evict no pod, because {objection}. To finish the undo, first change that rule");
+        self.steps.push(UndoStep::RemoveHazard(advice));
+        self.steps.push(UndoStep::Run(command("rollback", &self.workload).with_purpose(Purpose::Retry)));
     }
 
     /// The steps that no command takes, as sentences without the last period.
@@ -60,7 +69,7 @@ impl Situation<'_> {
         let Some(run) = self.last_run.filter(|run| run.is_ended()) else { return Vec::new() };
         let mut unrestored = self.unrestored_pods();
         if !unrestored.is_empty()
-            && let Some(deploy) = StuckDeploy::of_rollback(run, self.workload, self.pods.iter().copied())
+            && let Some(deploy) = StuckDeploy::of(run, self.facts)
         {
             unrestored.retain(|pod| !deploy.spares(pod));
         }

@@ -10,17 +10,16 @@ use serde_json::{Value, json};
 use super::TemplateFate;
 use crate::core::model::pod::{PodUid, PodView, has_older_template};
 use crate::core::model::resources::json_patch::replace_amount;
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{ContainerResources, Resources, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::record::journal::Run;
-
-use crate::core::rollout::final_check::rollback::ChangedValues;
+use crate::core::record::standing::{UndoPlan, WorkloadFacts};
 
 pub(crate) struct StuckDeploy {
     /// The unready pods of the current template.
     pods: BTreeSet<PodUid>,
     /// What the template must get.
-    old_values: ContainerResources,
+    pub(super) old_values: ContainerResources,
     /// No other tool owns the template.
     pub is_writable: bool,
 }
@@ -40,11 +39,13 @@ impl StuckDeploy {
     /// `None` unless the template has values that the rollback of `run` takes back.
     pub(crate) fn of_rollback<'a>(
         run: &Run,
+        plan: &UndoPlan,
         workload: &WorkloadView,
         pods: impl IntoIterator<Item = &'a PodView>,
     ) -> Option<Self> {
         let pods = Some(blocking_pods(workload, pods)).filter(|pods| !pods.is_empty())?;
-        let old_values = ChangedValues::of(run, workload).to_restore_in_template();
+        // An implied request follows its limit.
+        let old_values = restrict_to_keys(&plan.apply(&workload.template), &workload.template);
         let is_own = workload.managed_by.is_none() && workload.owner().is_none() && workload.add_on.is_none();
         // An unfinished adoption restores the template itself.
         let is_writable = is_own && workload.reference.kind.is_built_in() && !run.may_hold_workload();
@@ -52,8 +53,13 @@ impl StuckDeploy {
     }
 
     /// Set if the recorded request for a rollback begins with a write to the template.
-    pub(crate) fn to_end(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Option<Self> {
-        Self::of_rollback(run, workload, pods).filter(|deploy| run.is_undoing_on_request() && deploy.is_writable)
+    pub(crate) fn to_end(facts: &WorkloadFacts<'_>) -> Option<Self> {
+        let run = facts.record.active().filter(|run| run.is_undoing_on_request())?;
+        Self::of(run, facts).filter(|deploy| deploy.is_writable)
+    }
+
+    pub(crate) fn of(run: &Run, facts: &WorkloadFacts<'_>) -> Option<Self> {
+        Self::of_rollback(run, &facts.undo_plan(run), facts.workload, facts.replicas.iter().copied())
     }
 
     pub(crate) fn spares(&self, pod: &PodView) -> bool {

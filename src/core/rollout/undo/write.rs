@@ -9,10 +9,10 @@ use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::hazards::Write;
 use crate::core::record::journal::adoption::AdoptionState;
-use crate::core::record::journal::{PodDisposition, Run, RunSummary};
+use crate::core::record::journal::{PodDisposition, Run};
 use crate::core::record::persist::ResourceBlock;
-use crate::core::record::standing::{left_by_earlier_runs, lowered, raised};
-use crate::core::rollout::final_check::rollback::ChangedValues;
+use crate::core::record::standing::{UndoPlan, lowered, raised};
+use crate::core::rollout::final_check::rollback::AffectedPods;
 use crate::core::rollout::machine::baseline_of;
 
 /// Old values, and the values that they replace.
@@ -23,23 +23,18 @@ struct Restore {
 }
 
 /// Leaves out the values that the rollback keeps. Of several old amounts, the lowest stands for all.
-pub(crate) fn rollback_write(
-    run: &Run,
-    earlier: &[RunSummary],
-    workload: &WorkloadView,
-    replicas: &[&PodView],
-) -> Write {
-    let changed = ChangedValues::of(run, workload);
+pub(crate) fn rollback_write(run: &Run, plan: &UndoPlan, workload: &WorkloadView, replicas: &[&PodView]) -> Write {
     let mut write = Write::default();
 
-    for restore in on_pods(run, &changed, workload, replicas) {
+    for restore in on_pods(run, plan, workload, replicas) {
         write.has_increase |= !raised(&restore.old, [&restore.current]).is_empty();
         add(&mut write, run, &restore);
     }
     write.lowered_in_place = write.lowered.clone();
 
-    let old = in_template(run, earlier, &changed, workload, replicas);
+    let old = in_template(run, plan, workload, replicas);
     write.for_template = old.settings().filter(|value| !run.started.keeps(&value.slot)).collect();
+    write.raised_in_template = raised(&write.for_template, [&workload.template]);
     add(&mut write, run, &Restore { old, current: workload.template.clone() });
     write.lowered_in_place = restrict_to_keys(&write.lowered, &write.lowered_in_place);
     write.values = write.values.settings().chain(write.lowered.settings()).collect();
@@ -60,18 +55,13 @@ fn add(write: &mut Write, run: &Run, restore: &Restore) {
 }
 
 /// The distinct restores.
-fn on_pods(
-    run: &Run,
-    changed: &ChangedValues<'_>,
-    workload: &WorkloadView,
-    replicas: &[&PodView],
-) -> BTreeSet<Restore> {
+fn on_pods(run: &Run, plan: &UndoPlan, workload: &WorkloadView, replicas: &[&PodView]) -> BTreeSet<Restore> {
     let mut baselines = BTreeMap::new();
     for pod in replicas {
         let recorded = run.pods.get(&pod.uid).filter(|recorded| recorded.disposition != PodDisposition::Foreign);
         baselines.extend(recorded.map(|recorded| (&pod.uid, baseline_of(run, recorded, pod))));
     }
-    let inheriting = changed.inheriting_pods(workload, replicas.iter().copied());
+    let inheriting = AffectedPods::of(run, workload, plan).inheriting_pods(replicas.iter().copied());
     baselines.extend(inheriting.into_iter().map(|(pod, baseline)| (&pod.uid, baseline)));
 
     let restores = replicas.iter().filter_map(|pod| {
@@ -92,22 +82,14 @@ fn in_effect(pod: &PodView, old: &ContainerResources) -> ContainerResources {
 }
 
 /// Empty unless the rollback itself restores the template.
-fn in_template(
-    run: &Run,
-    earlier: &[RunSummary],
-    changed: &ChangedValues<'_>,
-    workload: &WorkloadView,
-    replicas: &[&PodView],
-) -> ContainerResources {
-    let stuck = StuckDeploy::of_rollback(run, workload, replicas.iter().copied());
-    if stuck.is_some_and(|deploy| deploy.is_writable) {
-        return changed.to_restore_in_template();
+fn in_template(run: &Run, plan: &UndoPlan, workload: &WorkloadView, replicas: &[&PodView]) -> ContainerResources {
+    let stuck = StuckDeploy::of_rollback(run, plan, workload, replicas.iter().copied());
+    if let Some(deploy) = stuck.filter(|deploy| deploy.is_writable) {
+        return deploy.old_values;
     }
 
     let adoption = match run.adoption.clone() {
-        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => {
-            adoption.without_earlier_runs(run, &left_by_earlier_runs(run, earlier))
-        }
+        Some(AdoptionState::Finished(adoption)) if workload.managed_by.is_none() => plan.apply_to_adoption(adoption),
         Some(AdoptionState::InProgress(adoption)) if adoption.manifest_deadline.is_none() => {
             if adoption.is_undo {
                 adoption.reversed()

@@ -9,7 +9,7 @@ use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::record::journal::Run;
 use crate::core::record::run::cause::Cause;
 use crate::core::record::run::outcome::RunOutcome;
-use crate::core::record::standing::{lowered, raised};
+use crate::core::record::standing::{WorkloadFacts, lowered, raised};
 use crate::core::rollout::undo::stuck_deploy::StuckDeploy;
 use crate::core::status::remedy::RemedyFacts;
 
@@ -66,8 +66,9 @@ impl CurrentState<'_> {
     pub(super) fn stuck_deploy_advice(&self) -> Option<String> {
         let workload = self.observed.workload;
         let restored = self.standing.restored.as_ref()?;
-        let run = self.observed.record.run.as_ref().filter(|run| run.is_ended())?;
-        StuckDeploy::of_rollback(run, workload, self.replicas())?;
+        let record = self.observed.record;
+        let run = record.run.as_ref().filter(|run| run.is_ended())?;
+        StuckDeploy::of(run, &WorkloadFacts::of(workload, self.replicas(), record))?;
 
         let change = TemplateChange::of(workload, &restored.values, &self.pods);
         Some(format!("the deploy is stuck, and resizing its unready pods would let it delete healthy ones; {change}"))

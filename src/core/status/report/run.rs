@@ -9,6 +9,7 @@ use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, cpu_thrott
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::suggestion::Verb;
 use crate::core::model::suggestion::{Suggestion, command};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
@@ -416,7 +417,8 @@ fn rollback_option(
     } else {
         None
     };
-    let next_step = undo.as_ref().and_then(|undo| undo.commands().into_iter().next());
+    let is_possible = |step: &Suggestion| step.verb != Verb::Evict || inputs.next.commands().contains(step);
+    let next_step = undo.as_ref().and_then(|undo| undo.commands().into_iter().find(is_possible));
 
     if let Some(step) = next_step.filter(|_| check.is_some_and(FinalCheck::keeps_values)) {
         RollbackOption::Command(Box::new(step))

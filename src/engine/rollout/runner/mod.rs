@@ -171,10 +171,10 @@ impl<S: Store + Sync> Runner<'_, S> {
             server_minor: self.server_minor,
             now: self.clock.now(),
         };
-        let state = CurrentState::of(observed, &pods);
+        let mut state = CurrentState::of(observed, &pods);
         let check = if was_held { state.check.clone().expecting_release(&workload) } else { state.check.clone() };
 
-        let facts = self.shutdown.within(WRITE_GRACE, next_step::remedy_facts(self.cluster, &state)).await;
+        let facts = self.shutdown.within(WRITE_GRACE, next_step::remedy_facts(self.cluster, &mut state)).await;
         let next = state.next_step(&facts.unwrap_or_default());
         let helm_upgrade = next_step::helm_upgrade(self.cluster, &state, &next).await;
         Ok(RunResult::of(end, run, Aftermath { check, state: Some(&state), next, helm_upgrade }, Some(intent)))

@@ -8,6 +8,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::hazards::Wanted;
 use crate::core::record::journal::{Entry, KeptValue};
+use crate::core::record::standing::WorkloadFacts;
 use crate::core::rollout::adopt::AdoptionWrite;
 use crate::core::rollout::event::Event;
 
@@ -25,7 +26,7 @@ impl<S: Store + Sync> Runner<'_, S> {
         pods: &[PodView],
         report: RunEventSink<'_>,
     ) {
-        let stuck = |journal: &Journal| StuckDeploy::to_end(journal.record.active()?, workload, pods);
+        let stuck = |journal: &Journal| StuckDeploy::to_end(&WorkloadFacts::of(workload, pods, &journal.record));
         if stuck(journal).is_none() {
             return;
         }

@@ -43,7 +43,7 @@ fn story_of(events: &[(&str, u64)]) -> Story {
 fn without_compaction(story: &Story) -> Standing {
     let runs = story.earlier_runs.clone();
     let compacted = CompactedHistory { runs, timelines: ValueTimelines::default(), ..story.record.compacted.clone() };
-    WorkloadFacts::of(&story.workload, &[story.pod()], &Record { compacted, ..story.record.clone() }).into_standing()
+    WorkloadFacts::of(&story.workload, &story.pods(), &Record { compacted, ..story.record.clone() }).into_standing()
 }
 
 proptest! {

@@ -1,11 +1,11 @@
-//! A workload with one pod for tests, and its record. The CPU request of `app` starts at 1000m.
+//! A workload for tests, and its record. The CPU request of `app` starts at 1000m.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
 use super::ValueTimelines;
-use crate::core::model::pod::PodView;
+use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::recommendation::revision::Revision;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Setting, Slot};
 use crate::core::model::workload::WorkloadView;
@@ -23,11 +23,14 @@ pub(crate) struct Story {
     pub record: Record,
     pub workload: WorkloadView,
     pub now: Timestamp,
-    /// Each CPU request that the pod has had, with its start.
+    /// Each CPU request that all pods have had, with its start.
     pub log: Vec<(Timestamp, u64)>,
     /// Every run before the last, as if the record dropped none.
     pub earlier_runs: Vec<RunSummary>,
-    on_pod: ContainerResources,
+    /// The values of each pod.
+    on_pods: Vec<ContainerResources>,
+    /// The amounts that a resize by hand has set.
+    by_hand: Vec<Setting>,
 }
 
 pub(crate) fn slot(key: ResourceKey) -> Slot {
@@ -43,13 +46,24 @@ fn revision(run: u64) -> Revision {
 }
 
 impl Story {
-    /// The events of [`Self::apply`], as in `adopt 400, days 7, rollback`.
+    /// The events of [`Self::apply`], as in `adopt 400, days 7, rollback`, for one pod.
     pub(crate) fn of(events: &str) -> Self {
+        Self::with_pods(1, events)
+    }
+
+    pub(crate) fn with_pods(count: usize, events: &str) -> Self {
         let workload = testing::workload("requests.cpu=1,requests.memory=1000");
         let now = Timestamp::UNIX_EPOCH;
-        let on_pod = workload.template.clone();
-        let mut story =
-            Self { record: Record::default(), workload, now, log: Vec::new(), earlier_runs: Vec::new(), on_pod };
+        let on_pods = vec![workload.template.clone(); count];
+        let mut story = Self {
+            record: Record::default(),
+            workload,
+            now,
+            log: Vec::new(),
+            earlier_runs: Vec::new(),
+            on_pods,
+            by_hand: Vec::new(),
+        };
         story.release(cpu(1000));
         for event in events.split_terminator(", ") {
             let (verb, number) = event.split_once(' ').unwrap_or((event, "0"));
@@ -69,7 +83,15 @@ impl Story {
             "limit" => self.release(Setting { slot: slot(ResourceKey::LimitsCpu), amount: number }),
             "merge" => self.release(cpu(self.amount_at(self.now))),
             "restart" => self.release(cpu(self.in_template())),
-            "resize" => self.resize(cpu(number)),
+            "resize" => {
+                self.by_hand.push(cpu(number));
+                self.resize(&cpu(number));
+            }
+            "resize-one" => {
+                self.by_hand.push(cpu(number));
+                self.on_pods[0].set(cpu(number));
+            }
+            "replace-one" => self.on_pods[0] = self.workload.template.clone(),
             "rollback" => self.roll_back(),
             _ if verb.starts_with("accept") => {
                 let symptoms = verb.split(':').skip(1).map(|name| name.parse().unwrap()).collect();
@@ -83,16 +105,25 @@ impl Story {
         }
     }
 
+    pub(crate) fn pods(&self) -> Vec<PodView> {
+        let pods = self.on_pods.iter().enumerate().map(|(index, values)| PodView {
+            uid: PodUid::new(&format!("uid-{index}")),
+            name: format!("web-{index}").into(),
+            ..testing::pod(&[("app", &values["app"].to_string())])
+        });
+        pods.collect()
+    }
+
     pub(crate) fn pod(&self) -> PodView {
-        testing::pod(&[("app", &self.on_pod["app"].to_string())])
+        self.pods().remove(0)
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        WorkloadFacts::of(&self.workload, &[self.pod()], &self.record).into_standing()
+        WorkloadFacts::of(&self.workload, &self.pods(), &self.record).into_standing()
     }
 
     pub(crate) fn undo(&self) -> Undo {
-        Undo::of(&WorkloadFacts::of(&self.workload, &[self.pod()], &self.record), self.now)
+        Undo::of(&WorkloadFacts::of(&self.workload, &self.pods(), &self.record), self.now)
     }
 
     pub(crate) fn timelines(&self) -> ValueTimelines {
@@ -116,13 +147,13 @@ impl Story {
         self.write(vec![Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }]);
     }
 
-    fn resize(&mut self, setting: Setting) {
+    fn resize(&mut self, setting: &Setting) {
         if setting.slot.key == ResourceKey::RequestsCpu
             && self.log.last().is_none_or(|(_, amount)| *amount != setting.amount)
         {
             self.log.push((self.now, setting.amount));
         }
-        self.on_pod.set(setting);
+        self.on_pods.iter_mut().for_each(|values| values.set(setting.clone()));
     }
 
     fn release(&mut self, setting: Setting) {
@@ -135,7 +166,7 @@ impl Story {
             first_released: None,
             template: self.workload.template.clone(),
         });
-        self.resize(setting);
+        self.resize(&setting);
     }
 
     /// As an adoption does, which edits the ReplicaSet.
@@ -157,22 +188,23 @@ impl Story {
             origin: if verb.ends_with("branch") { GIT_ORIGIN } else { "--set" }.to_owned(),
             // The reviewer has doubled the proposal.
             overruled: (verb == "review").then(|| cpu(setting.amount / 2)).into_iter().collect(),
+            resized_by_hand: self.highest_by_hand(),
             ..testing::run_started()
         };
-        let PodView { uid, name, .. } = self.pod();
-        let pods = vec![SelectedPod {
+        let pods = self.pods().into_iter().enumerate().map(|(index, PodView { uid, name, .. })| SelectedPod {
             uid,
             name,
-            baseline: 0,
+            baseline: index,
             restarts: [].into(),
             is_late: false,
             was_unwell: false,
             crash_looping: [].into(),
             effect: ResizeEffect::MayHarm,
-        }];
-        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![self.on_pod.clone()], pods };
+        });
+        let baselines = self.on_pods.clone();
+        let selected = Entry::PodsSelected { step: 0, wanted: baselines.len(), baselines, pods: pods.collect() };
         self.write(vec![Entry::RunStarted(Box::new(started)), selected]);
-        self.resize(setting.clone());
+        self.resize(&setting);
         self.now += Duration::from_secs(10);
         if verb.starts_with("fail") {
             let cause = Cause::Diverged { pod: "web-0".into(), message: String::new() };
@@ -189,11 +221,20 @@ impl Story {
         self.end(if verb == "adopt" { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence });
     }
 
+    fn highest_by_hand(&self) -> ContainerResources {
+        let is_only_on_pods =
+            |value: &&Setting| self.on_pods.iter().any(|pod| pod.has(value)) && !self.workload.template.gives(value);
+        self.by_hand.iter().filter(is_only_on_pods).max_by_key(|value| value.amount).into_iter().cloned().collect()
+    }
+
     fn roll_back(&mut self) {
         let cause = Cause::Requested { by: "ann@desk".into() };
-        if let Ok(selected) =
-            self.undo().select(RollbackScope::Name, &self.record, &self.workload, &[self.pod()], self.now)
-        {
+        let selected = self.undo().select(
+            RollbackScope::Name,
+            &WorkloadFacts::of(&self.workload, &self.pods(), &self.record),
+            self.now,
+        );
+        if let Ok(selected) = selected {
             // The rollback of a change that the last run has not made is a run of its own.
             let last = self.record.all_runs().pop();
             self.earlier_runs.extend(last.filter(|last| last.started.run != selected.run.started.run));
@@ -213,7 +254,15 @@ impl Story {
         if !run.started.task.is_rollout() {
             baseline = crate::core::model::resources::restrict_to_keys(&baseline, &run.started.target);
         }
-        baseline.settings().for_each(|setting| self.resize(setting));
+        let own = self
+            .pods()
+            .into_iter()
+            .map(|pod| run.pods.get(&pod.uid).map(|pod| (*pod.baseline).clone()))
+            .collect::<Vec<_>>();
+        baseline.settings().for_each(|setting| self.resize(&setting));
+        for (values, own) in self.on_pods.iter_mut().zip(own) {
+            own.iter().flat_map(ContainerResources::settings).for_each(|setting| values.set(setting));
+        }
         self.end(RunOutcome::RolledBack { cause });
     }
 }
