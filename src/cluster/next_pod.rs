@@ -15,8 +15,9 @@ use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::pod::PodView;
 use crate::core::model::quota_message::exceeds_quota;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::preflight::next_pod::{Answer, DryRuns, NextPod, TemplateChange};
+use crate::core::preflight::next_pod::{AdmissionObjection, Answer, DryRuns, NextPod, Object, TemplateChange};
 use crate::core::record::persist::{OPT_OUT, Probe, TemplateResources};
 
 /// The ordinal of a StatefulSet's dry-run pod. The name of an existing pod would be a conflict.
@@ -51,6 +52,18 @@ impl KubeCluster {
         let pod = DryRuns { sent: future_source.values(), future: future_pod, today: today_pod };
         let template = DryRuns { sent: future.values(), future: future_template, today: today_template };
         Ok(NextPod::judge(target, &template, &pod))
+    }
+
+    /// Why admission rejects a pod from the template with these values. A full quota is no reason.
+    pub(crate) async fn rejection_of_pod(
+        &self,
+        workload: &WorkloadView,
+        values: &ContainerResources,
+    ) -> Option<AdmissionObjection> {
+        let object = self.with_pod_template(&workload.reference).await.ok()?;
+        let template = TemplateResources::of(&object)?.with_values(values);
+        let Answer::Rejected(reason) = self.dry_run_pod(workload, &object, &template).await.ok()? else { return None };
+        Some(AdmissionObjection::Rejected { object: Object::Pod, reason })
     }
 
     /// The workload, with its pod template at `spec.template`.

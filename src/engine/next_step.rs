@@ -1,16 +1,37 @@
 //! The reads on which only some next steps depend. Their errors are ignored, because they change only a suggestion.
 
+use super::hazards::admission::objection_to_replacement;
 use crate::cluster::KubeCluster;
 use crate::core::model::quota_message::QuotaExcess;
 use crate::core::model::suggestion::{Suggestion, Verb};
+use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
+use crate::core::record::standing::Standing;
 use crate::core::rollout::adopt::preflight::check_workload;
+use crate::core::rollout::undo::Undo;
 use crate::core::status::next_step::{CurrentState, Next};
 use crate::core::status::remedy::{Remedy, RemedyFacts};
 use crate::core::status::trouble::TroubleKind;
 
+/// An undo suggests `evict` only if the replacement could be created.
+pub(crate) async fn check_eviction(
+    cluster: &KubeCluster,
+    workload: &WorkloadView,
+    standing: &Standing,
+    undo: &mut Undo,
+) {
+    let restored = standing.restored.as_ref().map_or_default(|restored| restored.values.clone());
+    if undo.eviction().is_some()
+        && let Some(objection) = Box::pin(objection_to_replacement(cluster, workload, &restored)).await
+    {
+        undo.forgo_eviction(&objection);
+    }
+}
+
 /// What the fix of a finding depends on. A healthy workload needs no request.
-pub(crate) async fn remedy_facts(cluster: &KubeCluster, state: &CurrentState<'_>) -> RemedyFacts {
+pub(crate) async fn remedy_facts(cluster: &KubeCluster, state: &mut CurrentState<'_>) -> RemedyFacts {
+    check_eviction(cluster, state.observed.workload, &state.standing, &mut state.undo).await;
+
     let namespace = &state.observed.workload.reference.namespace;
     let mut facts = RemedyFacts { now: state.observed.now, ..RemedyFacts::default() };
     if matches!(state.remedy(&facts), Some(Remedy::RaiseLimit(_) | Remedy::RaiseInTemplate(_) | Remedy::AddHeadroom(_)))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kapr::sandbox::SeededRng;
 use rstest::rstest;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::environment::NAMESPACE;
@@ -327,4 +328,123 @@ async fn a_rollback_leaves_the_request_that_the_first_limit_implied(#[case] late
 
     assert_eq!(shop.pod_values("web"), [want; 2]);
     assert_eq!(shop.template_values("web"), want);
+}
+
+async fn resize_by_hand(shop: &Shop, resources: &Value) {
+    let patch = json!({"spec": {"containers": [{"name": "app", "resources": resources}]}});
+    for name in shop.pod_names("web") {
+        let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}/resize?fieldManager=kubectl-patch");
+        shop.sandbox
+            .request("PATCH", &path, "application/strategic-merge-patch+json", patch.to_string().into())
+            .await
+            .unwrap();
+    }
+    shop.settle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_template_returns_to_a_resize_by_hand() {
+    let shop = World::new().deployment("web", 2, "requests.memory=200Mi,limits.memory=256Mi").start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.memory=800Mi,limits.memory=1Gi {AT_ONCE}"))
+        .await
+        .succeeds();
+    resize_by_hand(&shop, &json!({"limits": {"memory": "1200Mi"}})).await;
+    shop.kapr(&format!("rollout deployment/web --set limits.memory=2Gi {AT_ONCE} --persist=adopt")).await.succeeds();
+
+    shop.kapr("rollback deployment/web --yes").await.succeeds();
+
+    shop.assert_all_at("web", "limits.memory=1200Mi");
+    assert_eq!(shop.pod_values("web"), vec![shop.template_values("web"); 2]);
+}
+
+#[rstest]
+#[case::another_value(json!({"limits": {"memory": "2Gi"}}), 0, ["requests.cpu=500m", "limits.memory=2Gi"])]
+#[case::the_same_value(json!({"requests": {"cpu": "700m"}}), 8, ["requests.cpu=700m", "limits.memory=1Gi"])]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_only_what_another_client_has_changed(
+    #[case] hotfix: Value,
+    #[case] code: u8,
+    #[case] values: [&str; 2],
+) {
+    let shop =
+        World::new().deployment("web", 2, "requests.cpu=500m,requests.memory=200Mi,limits.memory=1Gi").start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=200m {AT_ONCE}")).await.succeeds();
+    resize_by_hand(&shop, &hotfix).await;
+
+    shop.kapr("rollback deployment/web --yes").await.exits_with(code);
+
+    values.into_iter().for_each(|value| shop.assert_all_at("web", value));
+}
+
+fn rule(kind: &str, spec: &Value) -> Value {
+    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "cap", "namespace": NAMESPACE}, "spec": spec})
+}
+
+fn limit_range(max: &str) -> Value {
+    rule("LimitRange", &json!({"limits": [{"type": "Container", "max": {"memory": max}}]}))
+}
+
+fn quota(hard: &str) -> Value {
+    rule("ResourceQuota", &json!({"hard": {"limits.memory": hard}}))
+}
+
+/// Two pods go from 1Gi to 400Mi, and the namespace then gets a rule.
+#[rstest]
+#[case::low_maximum(limit_range("512Mi"), false)]
+#[case::high_maximum(limit_range("1Gi"), true)]
+#[case::small_quota(quota("1900Mi"), false)]
+#[case::quota_without_room_for_a_third_pod(quota("2Gi"), true)]
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_a_workload_that_can_create_pods(
+    #[case] rule: Value,
+    #[case] is_admitted: bool,
+    #[values("--persist=adopt", "")] persist: &str,
+) {
+    let shop =
+        World::new().deployment("web", 2, "requests.cpu=500m,requests.memory=200Mi,limits.memory=1Gi").start().await;
+    shop.kapr(&format!("rollout deployment/web --set requests.cpu=200m,limits.memory=400Mi {AT_ONCE} {persist}"))
+        .await
+        .succeeds();
+    shop.sandbox.apply(rule).await.unwrap();
+    shop.settle().await;
+
+    let output = shop.kapr("rollback deployment/web --yes -o json").await.exits_with(if is_admitted { 0 } else { 4 });
+
+    let template = shop.template_values("web");
+    assert!(template.contains("requests.cpu=500m"), "{template}");
+    assert_eq!(template.contains("limits.memory=1Gi"), is_admitted || persist.is_empty(), "{template}");
+    assert!(!output.result()["next"].to_string().contains("evict"), "{}", output.result());
+}
+
+/// The rollback comes while the first workload is running, or during the second.
+#[rstest]
+#[case::running(1, "rollback deployment/a --supersede --yes", false)]
+#[case::finished(3, "rollback deployment/a --yes", false)]
+#[case::only_aborted(1, "abort deployment/a --supersede --yes", true)]
+#[tokio::test(start_paused = true)]
+async fn a_fleet_stops_after_a_rollback(#[case] minutes: u64, #[case] line: &str, #[case] goes_on: bool) {
+    let world =
+        ["a", "b", "c"].into_iter().fold(World::new(), |world, name| world.deployment(name, 1, "requests.cpu=500m"));
+    let shop = world.start().await;
+    shop.recommend(&["a requests.cpu=200m", "b requests.cpu=200m", "c requests.cpu=200m"]);
+
+    let mut fleet = shop.spawn("rollout -f shop.yaml --yes --parallel 1 --max-failed 0 --steps 100% --pause 2m");
+    fleet.run_for(Duration::from_mins(minutes)).await;
+    fleet.during(shop.kapr(line)).await.succeeds();
+    fleet.end().await.exits_with(8);
+
+    assert_eq!(shop.pods_at("c", "requests.cpu=200m"), usize::from(goes_on));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_to_the_start_names_the_oldest_run_that_is_left() {
+    let shop = World::new().deployment("web", 1, "requests.cpu=100m").start().await;
+    for number in 1..=14 {
+        shop.kapr(&format!("rollout deployment/web --set requests.cpu={}m {AT_ONCE}", 100 + number)).await.succeeds();
+    }
+
+    let output = shop.kapr("rollback deployment/web --to-run 0 --yes").await.succeeds();
+
+    let named = output.stderr.split_whitespace().skip_while(|word| *word != "before").nth(2).unwrap();
+    shop.assert_all_at("web", &format!("requests.cpu={}m", 100 + named.parse::<u64>().unwrap() - 1));
 }

@@ -32,6 +32,10 @@ pub(crate) async fn quotas(client: &Client, namespace: &str) -> Option<Vec<Quota
 }
 
 impl KubeCluster {
+    pub(crate) async fn quotas(&self, namespace: &str) -> Option<Vec<QuotaUsage>> {
+        quotas(&self.read, namespace).await
+    }
+
     /// `None` if it is gone or unreadable.
     pub(crate) async fn quota_amounts(&self, namespace: &str, name: &str) -> Option<QuotaAmounts> {
         let api = Api::<ResourceQuota>::namespaced(self.read.clone(), namespace);

@@ -51,11 +51,6 @@ impl TemplateChange {
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         Self { values: with_live_requests(values, &workload.template, owned), undone }
     }
-
-    /// The change that the undo makes, for a warning.
-    pub(crate) fn of_undo(&self) -> Self {
-        Self { values: self.undone.clone(), undone: ContainerResources::new() }
-    }
 }
 
 /// The object of a dry run.

@@ -8,7 +8,7 @@ use crate::core::preflight::hazards::{
 };
 use crate::core::record::evidence::recheck;
 use crate::core::record::journal::{KeptValue, Nature};
-use crate::core::record::standing::Standing;
+use crate::core::record::standing::{Standing, raised};
 use crate::core::rollout::adopt::options::AdoptOptions;
 use crate::engine::hazards::Subject;
 use crate::engine::preflight::PreflightRunner;
@@ -62,11 +62,14 @@ impl PreflightRunner<'_> {
         let mut values = standing.values();
         values.retain(|name, _| workload.template.contains_key(name));
         let write = Write::new(&values, [], std::slice::from_ref(&workload.template));
-        let write = Write { is_by_selector: options.is_by_selector, ..write };
+        let undone = values.settings().filter(|value| restored.has(value)).collect();
+        let raised_in_template = raised(&undone, [&workload.template]);
+        let write = Write { is_by_selector: options.is_by_selector, raised_in_template, ..write };
 
         // The health recheck and the dry runs of the adoption cover the validated values.
         let rechecked = &recheck::since_validation(record, replicas.iter().copied(), self.clock.now());
-        let is_undo = restored.settings().any(|value| write.lowered.has(&value));
+        let is_undo =
+            restored.settings().any(|value| write.lowered.has(&value) || write.raised_in_template.has(&value));
         let runs = &record.summaries(self.clock.now());
         // An undo waits for no further read.
         let revert = record.validated().filter(|run| run.judgement.nature == Nature::Revert);
@@ -84,7 +87,9 @@ impl PreflightRunner<'_> {
         let mut all = reader.judge(&Subject { seen, rechecked, ..subject }, runs, &write, &readings);
         for hazard in &mut all {
             if restored.has(&hazard.value) {
-                hazard.excuse = Some(Excuse::Exempt);
+                // The same deploy may change the rule.
+                let is_forced = hazard.is_rejected() && (options.force || options.is_merged);
+                hazard.excuse = Some(if is_forced { Excuse::Forced } else { Excuse::Exempt });
             } else if (options.force || options.is_merged) && hazard.response(WritePath::Persist) == Response::Refuse {
                 hazard.force();
             }

@@ -10,11 +10,11 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::suggestion::Hint;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::model::workload::managed_by::ManagedBy;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
-use crate::core::preflight::hazards::{Evidence, describe_kept};
+use crate::core::preflight::hazards::describe_kept;
 use crate::core::preflight::next_pod::{AdmissionObjection, TemplateChange};
 use crate::core::record::journal::Run;
 use crate::core::record::standing::WorkloadFacts;
@@ -103,7 +103,6 @@ impl PreflightRunner<'_> {
                 match Adoptable::check(workload.clone(), &record, &standing, &pods, options, self.version.minor, now) {
                     Ok(mut adoptable) => {
                         adoptable.add_warnings(next_pod.not_checked);
-                        adoptable.add_warnings(self.objection_to_undo(&workload, &change, &hazards).await);
                         adoptable.add_hazards(hazards.all, hazards.warnings, &hazards.kept);
                         self.check_template(adoptable, &pods, options).await
                     }
@@ -122,21 +121,6 @@ impl PreflightRunner<'_> {
             }
             result => result.map(|adoptable| AdoptionCheck::Ready(Box::new(adoptable))),
         }
-    }
-
-    /// The hazards cover only the decreases of an undo.
-    async fn objection_to_undo(
-        &self,
-        workload: &WorkloadView,
-        change: &TemplateChange,
-        hazards: &AdoptionHazards,
-    ) -> Option<String> {
-        if hazards.all.iter().any(|hazard| matches!(hazard.evidence, Evidence::NotAdmitted(_))) {
-            return None;
-        }
-
-        let objection = self.try_next_pod(workload, &change.of_undo()).await.objection?;
-        Some(format!("with the restored values, {objection}"))
     }
 
     pub(crate) async fn check_template(

@@ -1,4 +1,4 @@
-//! Asks admission about the template in which a write lowers values, and finds those that it rejects.
+//! Asks admission about the template that a write leaves, and finds the values that it rejects.
 
 use tokio::time::timeout;
 
@@ -6,14 +6,14 @@ use super::{NO_ANSWER, READ_TIMEOUT};
 use crate::cluster::KubeCluster;
 use crate::core::model::resources::{ContainerResources, Setting, restrict_to_keys};
 use crate::core::model::workload::WorkloadView;
-use crate::core::preflight::hazards::{Objection, Write};
+use crate::core::preflight::hazards::{Objection, Write, quota_objections};
 use crate::core::preflight::next_pod::{AdmissionObjection, NextPod, TemplateChange};
 
 struct Asker<'a> {
     cluster: &'a KubeCluster,
     workload: &'a WorkloadView,
-    /// The write without its decreases, which admission is compared with.
-    higher: ContainerResources,
+    /// The write without the values in question, which admission is compared with.
+    others: ContainerResources,
 }
 
 /// A user who may not send the dry runs gets no objection, as with `commit`.
@@ -22,14 +22,27 @@ pub(super) async fn objections(
     workload: &WorkloadView,
     write: &Write,
 ) -> Result<Vec<Objection>, String> {
-    let mut values = write.lowered_in_template();
+    let raised = &write.raised_in_template;
+    let lowered = write.lowered_in_template();
+    let mut values: ContainerResources = lowered.settings().chain(raised.settings()).collect();
     values.retain(|name, _| workload.template.contains_key(name) && workload.reference.kind.is_resizable());
-    let replaced = restrict_to_keys(&write.replaced, &values);
-    let asker = Asker { cluster, workload, higher: write.for_template.settings().chain(replaced.settings()).collect() };
 
-    let answer = timeout(READ_TIMEOUT, asker.ask(&values)).await.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()));
-    let answer = answer.map_err(|reason| format!("admission of new pods is not checked: {reason}"))?;
-    let Some(objection) = answer.objection else { return Ok(Vec::new()) };
+    let others = write
+        .for_template
+        .settings()
+        .chain(restrict_to_keys(&write.replaced, &lowered).settings())
+        .collect::<ContainerResources>();
+    let others = others.settings().filter(|value| raised.amount(&value.slot).is_none()).collect();
+    let asker = Asker { cluster, workload, others };
+
+    let (answer, mut objections) =
+        tokio::join!(timeout(READ_TIMEOUT, asker.ask(&values)), of_quotas(cluster, workload, raised));
+    let objection = match answer.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) {
+        Ok(answer) => answer.objection,
+        Err(reason) if objections.is_empty() => return Err(format!("admission of new pods is not checked: {reason}")),
+        Err(_) => None,
+    };
+    let Some(objection) = objection else { return Ok(objections) };
 
     if matches!(objection, AdmissionObjection::Rejected { .. })
         && let Ok(Ok(admitted)) = timeout(READ_TIMEOUT, asker.admitted_part(&values)).await
@@ -39,12 +52,33 @@ pub(super) async fn objections(
             values = rejected;
         }
     }
-    Ok(vec![Objection { values, objection }])
+    objections.push(Objection { values, objection });
+    Ok(objections)
+}
+
+/// Why no pod with the template's values and the `restored` ones could be created, if admission says so in time.
+pub(crate) async fn objection_to_replacement(
+    cluster: &KubeCluster,
+    workload: &WorkloadView,
+    restored: &ContainerResources,
+) -> Option<AdmissionObjection> {
+    let values = workload.template.settings().chain(restored.settings()).collect();
+    let dry_run = timeout(READ_TIMEOUT, Box::pin(cluster.rejection_of_pod(workload, restored)));
+    let (rejection, of_quotas) = tokio::join!(dry_run, of_quotas(cluster, workload, &values));
+    rejection.ok().flatten().or_else(|| Some(of_quotas.into_iter().next()?.objection))
+}
+
+async fn of_quotas(cluster: &KubeCluster, workload: &WorkloadView, values: &ContainerResources) -> Vec<Objection> {
+    if values.is_empty() {
+        return Vec::new();
+    }
+    let quotas = timeout(READ_TIMEOUT, cluster.quotas(&workload.reference.namespace)).await;
+    quota_objections(workload, values, &quotas.ok().flatten().unwrap_or_default())
 }
 
 impl Asker<'_> {
     async fn ask(&self, values: &ContainerResources) -> Result<NextPod, String> {
-        let change = TemplateChange { values: values.clone(), undone: self.higher.clone() };
+        let change = TemplateChange { values: values.clone(), undone: self.others.clone() };
         Box::pin(self.cluster.next_pod(self.workload, &change)).await.map_err(|error| error.to_string())
     }
 

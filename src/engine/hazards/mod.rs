@@ -1,9 +1,10 @@
 //! Reads the facts from which `core::preflight::hazards` judges a decrease.
 //!
-//! A write that lowers nothing sends no request. The reads run side by side, and one that takes too long is reported
-//! as not checked. Those that can show known harm get ten seconds, but only two for an undo or between two steps.
+//! A write that lowers nothing sends no request, unless an undo raises the template. The reads run side by side, and one
+//! that takes too long is reported as not checked. Those that can show known harm get ten seconds, but only two for an
+//! undo or between two steps.
 
-mod admission;
+pub(super) mod admission;
 pub(super) mod heaps;
 mod history;
 mod merge;
@@ -87,9 +88,11 @@ impl HazardReader<'_> {
         write: &Write,
         wanted: Wanted,
     ) -> Readings {
-        if write.lowered.is_empty() {
+        if write.is_harmless() {
             return Readings::default();
         }
+        let wanted =
+            if write.lowered.is_empty() { Wanted { admission: wanted.admission, ..Wanted::NOTHING } } else { wanted };
 
         let limit = if wanted.history { HARM_TIMEOUT } else { READ_TIMEOUT };
         let (heaps, usage, annotations, hpas, admission) = tokio::join!(

@@ -194,7 +194,7 @@ impl Hazard {
             Response::Stop => format!("{self}; that may be a hotfix, so only a person can confirm this run"),
             Response::LeavePod => format!("{self}; the run leaves such a pod alone"),
             Response::RollBack => format!("{self}; the run will be rolled back"),
-            Response::KeepValue => format!("{} is not lowered: {self}", self.value.slot.key),
+            Response::KeepValue => format!("{} is not restored: {self}", self.value.slot.key),
         }
     }
 }
@@ -210,7 +210,7 @@ pub(crate) fn warnings<'a>(hazards: impl IntoIterator<Item = &'a Hazard>, path: 
     warnings
 }
 
-/// The values that an undo must not lower. A request and its limit stay together if a resize could not separate them.
+/// The values that an undo must not write. A request and its limit stay together if a resize could not separate them.
 pub(crate) fn kept_values(hazards: &[Hazard], path: WritePath, write: &Write, pods: &[&PodView]) -> Vec<KeptValue> {
     let is_guaranteed = pods.iter().any(|pod| pod.qos == QosClass::Guaranteed);
     let mut kept = Vec::<KeptValue>::new();
@@ -238,7 +238,7 @@ pub(crate) fn describe_kept<'a>(kept: impl IntoIterator<Item = &'a KeptValue>) -
     let keys = Vec::from_iter(keys).join(" and ");
     let reasons = Vec::from_iter(reasons).join("; ");
     (!kept.is_empty())
-        .then(|| format!("the undo has left {keys} unchanged, because lower values are unsafe now: {reasons}"))
+        .then(|| format!("the undo has left {keys} unchanged, because the old values are unsafe now: {reasons}"))
 }
 
 const fn partner_of(key: ResourceKey) -> ResourceKey {

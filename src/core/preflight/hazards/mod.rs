@@ -15,6 +15,7 @@ mod failures;
 mod hazard;
 mod heaps;
 mod kills;
+mod quotas;
 mod raises;
 mod refusal;
 mod response;
@@ -30,6 +31,7 @@ pub(crate) use self::failures::{Past, highest_killed_limit, suspected_amounts};
 pub(crate) use self::hazard::{Evidence, Hazard};
 pub(crate) use self::hazard::{HazardId, describe_kept, kept_values, warnings};
 pub(crate) use self::kills::was_killed_since;
+pub(crate) use self::quotas::quota_objections;
 pub(crate) use self::raises::{Seen, confirm, is_raised_since_confirmation};
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::response::{Response, WritePath};
@@ -112,7 +114,8 @@ impl Wanted {
 
 /// The hazards of a write, with those of a memory limit last.
 pub(crate) fn hazards(write: &Write, facts: &Facts<'_>) -> Vec<Hazard> {
-    let mut values = write.values.settings().collect::<Vec<_>>();
+    let only_in_template = write.raised_in_template.settings().filter(|value| !write.values.has(value));
+    let mut values = write.values.settings().chain(only_in_template).collect::<Vec<_>>();
     values.sort_by_key(|value| (value.slot.key.is_limit(), !value.slot.key.is_cpu()));
     let mut not_checked = facts.readings.not_checked.clone();
 
@@ -122,6 +125,9 @@ pub(crate) fn hazards(write: &Write, facts: &Facts<'_>) -> Vec<Hazard> {
         if write.lowered.has(&value) {
             evidence.extend(not_checked.drain(..).map(Evidence::NotChecked));
             evidence.extend(against_decrease(&value, write, facts));
+        } else if write.raised_in_template.has(&value) {
+            evidence.extend(not_checked.drain(..).map(Evidence::NotChecked));
+            evidence.extend(objections_to(&value, facts));
         }
         for evidence in evidence {
             let hazard = Hazard {
@@ -147,11 +153,14 @@ fn against_decrease(value: &Setting, write: &Write, facts: &Facts<'_>) -> Vec<Ev
     }
     evidence.extend(annotations::find(value, write, facts));
     evidence.extend(autoscalers::find(value, write, facts));
-
-    let objections = facts.readings.objections.iter().filter(|objection| objection.values.has(value));
-    evidence.extend(objections.cloned().map(Evidence::NotAdmitted));
+    evidence.extend(objections_to(value, facts));
     evidence.extend(usage::find(value, facts));
     evidence
+}
+
+fn objections_to(value: &Setting, facts: &Facts<'_>) -> impl Iterator<Item = Evidence> {
+    let objections = facts.readings.objections.iter().filter(|objection| objection.values.has(value));
+    objections.cloned().map(Evidence::NotAdmitted)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The table that says what each path does about a hazard. docs/reference/runs.md has it for users.
 
-use super::{Evidence, Excuse, Hazard};
+use super::{Evidence, Excuse, Hazard, Objection};
 use crate::core::preflight::next_pod::AdmissionObjection;
 use crate::core::record::journal::Harm;
 
@@ -48,7 +48,9 @@ impl Hazard {
         let is_judged = self.excuse.is_none();
         let is_known_harm = is_judged && self.harm().is_some();
         match (path, &self.evidence) {
-            (P::Start | P::Continue | P::Persist | P::Merge, _) if self.excuse == Some(Excuse::Forced) => {
+            (P::Start | P::Continue | P::Persist | P::Merge | P::DeployUndo { .. }, _)
+                if self.excuse == Some(Excuse::Forced) =>
+            {
                 Response::Warn
             }
             (P::Start | P::Persist | P::Merge, _) if is_known_harm => Response::Refuse,
@@ -75,23 +77,27 @@ impl Hazard {
             (P::Continue, E::Heap { is_certain: true, has_grown: true, .. } | E::Killed { is_new: true, .. }) => {
                 Response::RollBack
             }
-            (P::Undo { .. }, _) if self.breaks_new_pods() => Response::KeepValue,
+            (P::Undo { .. }, _) if self.is_rejected() || self.has_outgrown_limit() => Response::KeepValue,
+            (P::DeployUndo { .. }, _) if self.is_rejected() => Response::Refuse,
             // The increase may end an incident.
-            (P::DeployUndo { .. }, _) if self.breaks_new_pods() && !self.is_beside_increase => Response::Refuse,
+            (P::DeployUndo { .. }, _) if self.has_outgrown_limit() && !self.is_beside_increase => Response::Refuse,
             _ => Response::Warn,
         }
     }
 
-    /// Whether admission rejects new pods, or a fixed heap has outgrown the limit. Any other heap shrinks at the next start.
-    fn breaks_new_pods(&self) -> bool {
-        let has_grown_heap = matches!(
+    /// Whether admission rejects new pods.
+    pub(crate) const fn is_rejected(&self) -> bool {
+        matches!(
+            &self.evidence,
+            Evidence::NotAdmitted(Objection { objection: AdmissionObjection::Rejected { .. }, .. })
+        )
+    }
+
+    /// Whether a fixed heap has outgrown the limit. Any other heap shrinks at the next start.
+    fn has_outgrown_limit(&self) -> bool {
+        matches!(
             &self.evidence,
             Evidence::Heap { check, is_certain: true, has_grown: true, .. } if !check.heap.follows_limit()
-        );
-        let is_rejected = matches!(
-            &self.evidence,
-            Evidence::NotAdmitted(answer) if matches!(answer.objection, AdmissionObjection::Rejected { .. })
-        );
-        has_grown_heap || is_rejected
+        )
     }
 }

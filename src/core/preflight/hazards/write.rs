@@ -17,6 +17,8 @@ pub struct Write {
     pub lowered_in_place: ContainerResources,
     /// Those that go to the template or to git, whether or not they go down there.
     pub for_template: ContainerResources,
+    /// Those that an undo raises in the template. Admission may reject them by now.
+    pub raised_in_template: ContainerResources,
     /// The highest amounts that the lowered values replace.
     pub replaced: ContainerResources,
     /// A value goes up on the pods or, if none goes down there, anywhere else.
@@ -74,6 +76,11 @@ impl Write {
             self.lowered.set(value);
         }
         other.replaced.settings().for_each(|value| self.replaced.set(value));
+    }
+
+    /// Whether no fact that takes a request can speak against it.
+    pub(crate) fn is_harmless(&self) -> bool {
+        self.lowered.is_empty() && self.raised_in_template.is_empty()
     }
 
     pub(crate) fn lowered_in_template(&self) -> ContainerResources {

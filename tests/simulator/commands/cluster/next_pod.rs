@@ -40,7 +40,7 @@ async fn an_own_policy_is_no_objection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_undo_is_not_stopped() {
+async fn only_force_deploys_an_undo_that_admission_rejects() {
     let shop = web_of_flux().start().await;
     roll_out(&shop, "--requests cpu=20m").await.succeeds();
     let synced = json!({"name": "app", "resources": resources("requests.cpu=20m")});
@@ -49,9 +49,12 @@ async fn an_undo_is_not_stopped() {
     reject_pods_with(&shop, &["\"100m\""]);
 
     let _ = shop.kapr("rollback deploy/web -y").await;
-    let output = with_deploy_command(&shop, "adopt deploy/web -y --hold-timeout=1s").await.output;
+    with_deploy_command(&shop, "adopt deploy/web -y --hold-timeout=1s").await.exits_with(7);
+    assert!(!has_deployed(&shop));
+
+    let output = with_deploy_command(&shop, "adopt deploy/web -y --hold-timeout=1s --force").await.output;
     assert!(has_deployed(&shop), "{output:?}");
-    assert_contains(&unwrapped(&output.stderr), &["with the restored values, new pods would be rejected"]);
+    assert_contains(&unwrapped(&output.stderr), &["new pods would be rejected"]);
 }
 
 #[tokio::test(start_paused = true)]
