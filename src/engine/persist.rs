@@ -300,6 +300,7 @@ pub(crate) async fn resume_policies(
         }
     }
     let enforced = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && !template.opted_out);
+    let enforced = enforced.filter(|policy| !policy.is_overridden_in(&template));
     let Some(blocks) = enforced.and_then(|policy| policy.blocks.as_ref()) else { return Ok(Ok(())) };
     // The probe sends the original blocks, which only an active policy replaces.
     let originals = blocks.originals();

@@ -1,6 +1,7 @@
 //! Pod admission: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages, and
 //! a simulated mutating webhook.
 
+mod concession;
 pub(crate) mod policies;
 
 use serde_json::{Value, json};

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
+use super::concession::conceding;
 use crate::sandbox::apiserver::registry::{Kind, PODS};
 use crate::sandbox::object::{controller_of, items_of, name_of, namespace_of, remove_field, str_of};
 
@@ -20,6 +21,7 @@ const POLICY_KIND: &str = "MutatingAdmissionPolicy";
 const REVISION_ANNOTATION: &str = "kapr.dev/revision";
 const PERSISTED_ANNOTATION: &str = "kapr.dev/persisted-revision";
 const OPT_OUT_ANNOTATION: &str = "kapr.dev/persist";
+const OVERRIDDEN_ANNOTATION: &str = "kapr.dev/overridden";
 const CONTAINER_FIELDS: [&str; 2] = ["containers", "initContainers"];
 
 /// The history of policies and bindings. Admission sees each change only after `PROPAGATION_DELAY`.
@@ -92,9 +94,8 @@ struct Variables {
     from: Map<String, Value>,
     /// The `resources` values that a resync leaves in the template, by container name: `want` and earlier targets.
     kept: Map<String, Value>,
-    /// For each of `from`, what `kubectl rollout undo` gets.
-    undone: Map<String, Value>,
-    has_pod_policy: bool,
+    /// The value of the annotation that marks this policy as overridden.
+    override_mark: Option<Value>,
     revision: String,
 }
 
@@ -107,9 +108,8 @@ impl Variables {
         };
         let map = |name: &str| variable(name)?.as_object().cloned();
         let revision = variable("revision")?.as_str()?.to_owned();
-        let has_pod_policy = variables.contains(&json!({"name": "hasPodPolicy", "expression": "true"}));
-        let [kept, undone] = ["kept", "undone"].map(|name| map(name).unwrap_or_default());
-        Some(Self { want: map("want")?, from: map("from")?, kept, undone, has_pod_policy, revision })
+        let kept = map("kept").unwrap_or_default();
+        Some(Self { want: map("want")?, from: map("from")?, kept, override_mark: variable("overrideMark"), revision })
     }
 
     /// Whether the policy may replace the container's `resources`.
@@ -170,6 +170,9 @@ pub(crate) fn on_new_pod(policies: &Policies, pod: &mut Value) {
         let is_match = match_conditions(&policy).all(|(name, expression)| match name {
             "owned-by" => owner.is_some_and(|owner| quoted_strings(expression).any(|uid| uid == owner)),
             "not-opted-out" => !opted_out(pod),
+            "not-overridden" => {
+                quoted_strings(expression).last() != pod["metadata"]["annotations"][OVERRIDDEN_ANNOTATION].as_str()
+            }
             _ => false,
         });
         let Some(variables) = Variables::of(&policy).filter(|_| is_match) else { continue };
@@ -202,39 +205,38 @@ fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
 }
 
-/// Opts the workload out if someone takes values back on purpose, and returns whether that is so.
+/// Marks the template as overridden if someone has changed the values on purpose, and returns whether that is so.
 fn yield_to(updater: Option<&str>, variables: &Variables, old: &Value, new: &mut Value) -> bool {
+    let Some(mark) = &variables.override_mark else { return false };
     let is_edit = matches!(updater, Some("kubectl-set" | "kubectl-edit" | "kubectl-patch"));
+    let is_undo = updater == Some("kubectl");
+    let is_overridden = old["spec"]["template"]["metadata"]["annotations"][OVERRIDDEN_ANNOTATION] == *mark;
     let mut template = new["spec"]["template"].clone();
 
-    let mut yields = false;
+    let mut yields = is_overridden;
     for list in CONTAINER_FIELDS {
-        for index in variables.replaceable(items_of(&template["spec"][list])) {
-            let container = &mut template["spec"][list][index];
-            let (name, resources) = (container_name(container), resources_of(container));
+        let containers = template["spec"].get_mut(list).and_then(Value::as_array_mut).map_or_default(Vec::as_mut_slice);
+        for container in containers.iter_mut().filter(|one| variables.want.contains_key(container_name(one))) {
             let mut before = items_of(&old["spec"]["template"]["spec"][list]).iter();
-            if !before.any(|old| container_name(old) == name && resources_of(old) != resources) {
-                continue;
-            }
+            let (want, incoming) = (variables.target(container), resources_of(container));
+            let live = resources_of(before.find(|old| old["name"] == container["name"]).unwrap_or(container));
 
-            let position = items_of(&variables.from[name]).iter().position(|from| *from == resources);
-            let undone = variables.undone.get(name).zip(position).map(|(blocks, at)| blocks[at].clone());
-            yields |= is_edit && undone.is_some();
-            if let Some(undone) = undone.filter(|_| updater == Some("kubectl")) {
-                yields |= undone != variables.target(container);
-                container["resources"] = undone;
+            if is_edit && incoming != live {
+                yields |= incoming != want;
+            } else if variables.may_replace(container) {
+                let concedes = is_overridden || incoming != live;
+                let resources = if concedes { conceding(&want, &incoming, &live, is_undo) } else { want.clone() };
+                yields |= is_undo && resources != want;
+                container["resources"] = resources;
             }
         }
     }
 
     if yields {
         annotate(&mut template["metadata"], REVISION_ANNOTATION, None);
-        if variables.has_pod_policy {
-            annotate(&mut template["metadata"], OPT_OUT_ANNOTATION, Some("off"));
-        }
+        annotate(&mut template["metadata"], OVERRIDDEN_ANNOTATION, mark.as_str());
         new["spec"]["template"] = template;
         annotate(&mut new["metadata"], PERSISTED_ANNOTATION, None);
-        annotate(&mut new["metadata"], OPT_OUT_ANNOTATION, Some("off"));
     }
     yields
 }

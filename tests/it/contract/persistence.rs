@@ -177,28 +177,35 @@ pub async fn an_undo_by_hand_wins(cluster: &Cluster) {
     create_policy(cluster, &draft).await;
 
     let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
-    let write = async |query: &str, image: &str| {
-        let patch = template_patch(base_resources(), image);
+    let send = async |query: &str, resources: Value, image: &str| {
+        let patch = template_patch(resources, image);
         cluster.send("PATCH", &format!("{path}?{query}"), STRATEGIC, &patch).await.expect("a patch")
     };
+    let write = async |query: &str, resources: Value| resources_and_revision(&send(query, resources, "").await).0;
     let values =
         |cpu: &str, limit: &str| json!({"limits": {"memory": limit}, "requests": {"cpu": cpu, "memory": "64Mi"}});
     eventually("the policy to take effect", async || {
-        resources_and_revision(&write("dryRun=All", "probe").await).1.map(drop)
+        resources_and_revision(&send("dryRun=All", base_resources(), "probe").await).1.map(drop)
     })
     .await;
-    let released = write("fieldManager=kubectl-set", "kapr.test/busybox:2").await;
+    let released = send("fieldManager=kubectl-set", base_resources(), "kapr.test/busybox:2").await;
     assert_eq!(resources_and_revision(&released).0, values("50m", "1Gi"), "`set image` brings the values");
 
-    for (manager, expected, opt_out) in [
-        ("kubectl-client-side-apply", values("50m", "1Gi"), Value::Null),
-        ("kubectl-set", values("100m", "64Mi"), "off".into()),
-        ("kubectl", values("100m", "1Gi"), "off".into()),
+    for (manager, expected) in [
+        ("kubectl-client-side-apply", values("50m", "1Gi")),
+        ("kubectl-set", values("100m", "64Mi")),
+        ("kubectl", values("100m", "1Gi")),
     ] {
-        let written = write(&format!("fieldManager={manager}&dryRun=All"), "").await;
-        let opt_outs =
-            [&written, &written["spec"]["template"]].map(|one| &one["metadata"]["annotations"]["kapr.dev/persist"]);
-        assert_eq!((resources_and_revision(&written).0, opt_outs), (expected, [&opt_out; 2]), "{manager}");
+        assert_eq!(write(&format!("fieldManager={manager}&dryRun=All"), base_resources()).await, expected, "{manager}");
+    }
+
+    for (by_hand, after_stale_manifest) in [
+        (values("100m", "1Gi"), values("100m", "1Gi")),
+        (values("40m", "2Gi"), values("50m", "1Gi")),
+        (values("50m", "64Mi"), values("50m", "64Mi")),
+    ] {
+        assert_eq!(write("fieldManager=kubectl-set", by_hand.clone()).await, by_hand);
+        assert_eq!(write("fieldManager=helm", base_resources()).await, after_stale_manifest, "after {by_hand}");
     }
     delete_policy(cluster, &draft).await;
 }

@@ -7,9 +7,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::cel;
 use super::policy_blocks::PolicyBlocks;
 use super::request::PersistRequest;
-use super::{Persist, cel};
+use super::template::TemplateResources;
 use crate::core::base::digest::fit_object_name;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -82,7 +83,12 @@ pub(crate) fn binding_manifest(policy_type: PolicyType, workload: &WorkloadRef) 
 }
 
 impl PolicyManifest {
-    pub(super) fn new(policy_type: PolicyType, request: &PersistRequest, blocks: &PolicyBlocks) -> Self {
+    pub(super) fn new(
+        policy_type: PolicyType,
+        request: &PersistRequest,
+        blocks: &PolicyBlocks,
+        template: &TemplateResources,
+    ) -> Self {
         let name = policy_name(policy_type, &request.workload);
         let owners = request.owners.iter().map(|uid| cel::string_literal(uid)).collect::<Vec<_>>();
         let substitutions = [
@@ -99,8 +105,7 @@ impl PolicyManifest {
             ("want", cel::blocks(&blocks.want)),
             ("from", cel::block_lists(&blocks.from)),
             ("kept", cel::block_lists(&blocks.kept)),
-            ("undone", cel::block_lists(&blocks.undone())),
-            ("hasPodPolicy", (request.mode == Persist::Pods).to_string()),
+            ("overrideMark", template.override_mark.wrapping_add(1).to_string()),
             ("change", summary(blocks, &request.target, |old, new| format!("{old} -> {new}"))),
             ("values", summary(blocks, &request.target, |_, new| new.to_owned())),
             ("replaced", summary(blocks, &request.target, |old, _| old.to_owned())),
@@ -168,6 +173,8 @@ pub struct InstalledPolicy {
     pub blocks: Option<PolicyBlocks>,
     /// A policy without a binding has no effect.
     pub bound: bool,
+    /// What it writes into [`TemplateResources::override_mark`]. `None` for a policy of 0.12.0.
+    override_mark: Option<u32>,
 }
 
 impl InstalledPolicy {
@@ -192,18 +199,25 @@ impl InstalledPolicy {
             by: annotation("by").unwrap_or_default().to_owned(),
             created_at: meta["creationTimestamp"].as_str().and_then(|text| text.parse().ok()),
             blocks: read_blocks(policy),
+            override_mark: variable(policy, "overrideMark").and_then(|mark| mark.as_str()?.parse().ok()),
             workload,
             bound,
         })
     }
+
+    /// Whether someone has changed its values with kubectl. It then writes none that the template lacks.
+    pub(crate) fn is_overridden_in(&self, template: &TemplateResources) -> bool {
+        self.override_mark == Some(template.override_mark)
+    }
+}
+
+fn variable(policy: &Value, name: &str) -> Option<Value> {
+    let matching = policy["spec"]["variables"].as_array()?.iter().find(|variable| variable["name"] == name)?;
+    cel::parse(matching["expression"].as_str()?)
 }
 
 fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
-    let variables = policy["spec"]["variables"].as_array()?;
-    let variable = |name: &str| {
-        let matching = variables.iter().find(|variable| variable["name"] == name)?;
-        cel::parse(matching["expression"].as_str()?)
-    };
+    let variable = |name| variable(policy, name);
     let kept = variable("kept").unwrap_or_else(|| json!({}));
     serde_json::from_value(json!({"want": variable("want")?, "from": variable("from")?, "kept": kept})).ok()
 }

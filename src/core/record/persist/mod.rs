@@ -38,6 +38,8 @@ use crate::core::model::suggestion::Hint;
 
 /// Template annotation, set by the policy: the revision whose values all managed containers have.
 pub(crate) const REVISION: &str = "kapr.dev/revision";
+/// Template annotation, set by the policy: see [`TemplateResources::override_mark`].
+const OVERRIDDEN: &str = "kapr.dev/overridden";
 /// Annotation whose value `off` disables the template and warning policies if it is on the workload, and the pod policy
 /// if it is on the pod template.
 pub(crate) const OPT_OUT: &str = "kapr.dev/persist";

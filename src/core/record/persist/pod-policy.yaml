@@ -31,7 +31,12 @@ spec:
     expression: >-
       !has(object.metadata.annotations) || !('kapr.dev/persist' in object.metadata.annotations)
       || object.metadata.annotations['kapr.dev/persist'] != 'off'
+  - name: not-overridden           # set by the template policy, which decides from then on
+    expression: >-
+      !has(object.metadata.annotations) || !('kapr.dev/overridden' in object.metadata.annotations)
+      || object.metadata.annotations['kapr.dev/overridden'] != '{{overrideMark}}'
   variables:
+  - {name: overrideMark, expression: "'{{overrideMark}}'"}
   - name: want
     expression: >-
       {{want}}

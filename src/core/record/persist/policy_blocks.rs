@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::block::ResourceBlock;
 use super::template::TemplateResources;
 use crate::core::model::resources::ContainerResources;
-use crate::core::record::standing::raised;
 
 /// Resource blocks by container name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -72,23 +71,6 @@ impl PolicyBlocks {
             want.clone_from(current);
         }
         Some(out)
-    }
-
-    /// For each block of `from`, what an undo to it leaves: its values, and those that `want` has raised.
-    pub(super) fn undone(&self) -> BTreeMap<String, Vec<ResourceBlock>> {
-        let with_raises = |name: &String, old: &ResourceBlock| {
-            let of_container = |block: &ResourceBlock| ContainerResources::from([(name.clone(), block.values())]);
-            let raises = raised(
-                &self.want.get(name).map_or_default(of_container),
-                [&of_container(&old.with_implied_requests())],
-            );
-            old.with_values(&raises.get(name).copied().unwrap_or_default())
-        };
-        let lists = self
-            .from
-            .iter()
-            .map(|(name, from)| (name.clone(), from.iter().map(|old| with_raises(name, old)).collect()));
-        lists.collect()
     }
 
     /// The `want`, `from` and `kept` of one container.

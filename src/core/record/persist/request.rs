@@ -80,14 +80,14 @@ pub fn decide(
     if blocks.want.is_empty() {
         return PersistDecision::InTemplate;
     }
-    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, request, &blocks)];
+    let mut drafts = vec![PolicyManifest::new(PolicyType::Template, request, &blocks, template)];
     if request.warn {
-        drafts.push(PolicyManifest::new(PolicyType::Warning, request, &blocks));
+        drafts.push(PolicyManifest::new(PolicyType::Warning, request, &blocks, template));
     }
     if let Some(pod) = new_pod.filter(|_| request.mode == Persist::Pods) {
         let Some(blocks) = blocks_for(PolicyType::Pods, pod) else { return missing() };
         if !blocks.want.is_empty() {
-            drafts.push(PolicyManifest::new(PolicyType::Pods, request, &blocks));
+            drafts.push(PolicyManifest::new(PolicyType::Pods, request, &blocks, template));
         }
     }
     PersistDecision::Write { drafts }
@@ -111,7 +111,7 @@ pub(crate) fn earlier_revision_policy(
         validated: ContainerResources::new(),
         owners: BTreeSet::new(),
     };
-    Some(PolicyManifest::new(PolicyType::Template, &request, &blocks))
+    Some(PolicyManifest::new(PolicyType::Template, &request, &blocks, template))
 }
 
 /// The recommendation, plus the baseline values of its containers on which all validated pods agree.

@@ -59,7 +59,7 @@ impl PolicyRole {
             return Self::OptedOut;
         }
         let has_revision = template.revision.as_deref() == Some(policy.revision.as_str());
-        if policy.policy_type == PolicyType::Pods && has_revision {
+        if policy.policy_type == PolicyType::Pods && (has_revision || policy.is_overridden_in(template)) {
             return Self::Served;
         }
         let Some(blocks) = &policy.blocks else { return Self::Unreadable };
@@ -76,7 +76,8 @@ impl PolicyRole {
         let is_replaceable = |(name, from): (&String, &Vec<super::ResourceBlock>)| {
             template.get(name).is_some_and(|current| from.contains(current))
         };
-        if blocks.from.iter().any(is_replaceable) { Self::Waiting } else { Self::Yielding }
+        let is_waiting = blocks.from.iter().any(is_replaceable) && !policy.is_overridden_in(template);
+        if is_waiting { Self::Waiting } else { Self::Yielding }
     }
 
     /// Whether removing the policy would change nothing.
@@ -226,6 +227,15 @@ mod tests {
         let pods = &installed()[2];
         assert_eq!(PolicyRole::of(pods, Some(&template("100m", None, None))), PolicyRole::Serving);
         assert_eq!(PolicyRole::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), PolicyRole::Served);
+    }
+
+    #[rstest]
+    #[case::this_policy(1, [PolicyRole::Yielding, PolicyRole::Served])]
+    #[case::another_policy(2, [PolicyRole::Waiting, PolicyRole::Serving])]
+    fn an_overridden_policy_is_not_pending(#[case] override_mark: u32, #[case] roles: [PolicyRole; 2]) {
+        let template = TemplateResources { override_mark, ..template("100m", None, None) };
+
+        assert_eq!([0, 2].map(|index| PolicyRole::of(&installed()[index], Some(&template))), roles);
     }
 
     #[test]

@@ -4,8 +4,9 @@
 #  * Replace a container's block only if it exactly matches a block in `from` ({} if empty). Otherwise the user's values win.
 #  * If such blocks are the only difference from the live template (a stale manifest is reapplied), restore the live
 #    values so that nothing rolls out ("resync").
-#  * Someone who takes values back on purpose wins, and the workload is opted out ("yields"). `kubectl set`, `edit` and
-#    `patch` get their values. `kubectl rollout undo` gets those that the policy has lowered, and keeps the raised ones.
+#  * Someone who changes the values on purpose wins ("yields"). `kubectl set`, `edit` and `patch` get their values.
+#    `kubectl rollout undo` gets those that the policy has lowered, and keeps the raised ones. The template is then marked
+#    as overridden, and the policy no longer lowers a value below the live one, or raises one that was taken back.
 #  * The template has the revision annotation exactly when all managed containers have the recommendation.
 #  * Use a JSON patch with index paths and map literals: it replaces whole blocks (so it can drop keys), never reorders
 #    lists and avoids merge keys. Patch values are only literals or string(...), because a struct read from oldObject
@@ -55,11 +56,8 @@ spec:
   - name: kept
     expression: >-
       {{kept}}
-  # undone: for each block of `from`, the higher of its values and those of want.
-  - name: undone
-    expression: >-
-      {{undone}}
-  - {name: hasPodPolicy, expression: "{{hasPodPolicy}}"}
+  # the value of the annotation kapr.dev/overridden that refers to this policy, and not to an earlier one
+  - {name: overrideMark, expression: "'{{overrideMark}}'"}
   - name: revision
     expression: "'{{revision}}'"
   - {name: newAnn, expression: "has(object.spec.template.metadata.annotations) ? object.spec.template.metadata.annotations : {}"}
@@ -76,11 +74,27 @@ spec:
   # indexes of the containers whose incoming block is in `from`
   - {name: cHits, expression: "variables.cs.transformList(i, c, c.name in variables.want && variables.cRes[i] in variables.from[c.name], i)"}
   - {name: iHits, expression: "variables.is.transformList(i, c, c.name in variables.want && variables.iRes[i] in variables.from[c.name], i)"}
-  # those of them whose block the request changes
-  - {name: cBack, expression: "variables.cHits.filter(i, variables.oldCs.exists(j, c, c.name == variables.cs[i].name && variables.oldCRes[j] != variables.cRes[i]))"}
-  - {name: iBack, expression: "variables.iHits.filter(i, variables.oldIs.exists(j, c, c.name == variables.is[i].name && variables.oldIRes[j] != variables.iRes[i]))"}
-  - {name: cUndone, expression: "variables.cBack.map(i, variables.from[variables.cs[i].name].transformList(j, r, r == variables.cRes[i], variables.undone[variables.cs[i].name][j])[0])"}
-  - {name: iUndone, expression: "variables.iBack.map(i, variables.from[variables.is[i].name].transformList(j, r, r == variables.iRes[i], variables.undone[variables.is[i].name][j])[0])"}
+  # the managed containers: the path, and the wanted, incoming and live block
+  - name: managed
+    expression: >-
+      variables.cs.transformList(i, c, c.name in variables.want, {
+        'path': dyn('/spec/template/spec/containers/' + string(i) + '/resources'), 'isHit': dyn(i in variables.cHits),
+        'want': dyn(variables.want[c.name]), 'new': dyn(variables.cRes[i]),
+        'old': dyn((variables.oldCs.transformList(j, o, o.name == c.name, variables.oldCRes[j]) + [variables.cRes[i]])[0])})
+      + variables.is.transformList(i, c, c.name in variables.want, {
+        'path': dyn('/spec/template/spec/initContainers/' + string(i) + '/resources'), 'isHit': dyn(i in variables.iHits),
+        'want': dyn(variables.want[c.name]), 'new': dyn(variables.iRes[i]),
+        'old': dyn((variables.oldIs.transformList(j, o, o.name == c.name, variables.oldIRes[j]) + [variables.iRes[i]])[0])})
+  - {name: slots, expression: "[['limits', 'cpu'], ['limits', 'memory'], ['requests', 'cpu'], ['requests', 'memory']]"}
+  # by container, block (wanted, incoming, live) and slot; '' if absent
+  - name: texts
+    expression: >-
+      variables.managed.map(m, [m.want, m.new, m.old].map(b, variables.slots.map(s, s[0] in b && s[1] in b[s[0]] ? string(b[s[0]][s[1]]) : '')))
+  # the same as numbers: an absent limit is endless, and an absent request equals its limit
+  - name: amounts
+    expression: >-
+      variables.texts.map(c, c.map(b, b.transformList(n, text, text != '' ? quantity(text).asApproximateFloat()
+        : n < 2 ? 1e30 : b[n - 2] != '' ? quantity(b[n - 2]).asApproximateFloat() : 0.0)))
   - name: isEdit
     expression: "has(request.options.fieldManager) && request.options.fieldManager in ['kubectl-set', 'kubectl-edit', 'kubectl-patch']"
   # `kubectl rollout undo` names no field manager, so the API server stamps an entry with the name of the program
@@ -88,11 +102,22 @@ spec:
     expression: >-
       has(object.metadata.managedFields) && object.metadata.managedFields.exists(m, m.manager == 'kubectl' && m.operation == 'Update'
         && !(has(oldObject.metadata.managedFields) && oldObject.metadata.managedFields.exists(o, o.manager == m.manager && o.operation == m.operation && o.time == m.time)))
+  - name: isOverridden
+    expression: "'kapr.dev/overridden' in variables.oldAnn && variables.oldAnn['kapr.dev/overridden'] == variables.overrideMark"
+  # of the wanted and the incoming amount, the lower one only if the live template is not above it, and no undo asks for more
+  - name: chosen
+    expression: >-
+      variables.amounts.map(a, [0, 1, 2, 3].map(n, a[2][n] <= [a[0][n], a[1][n]].min() && !(variables.isUndo && a[1][n] > a[0][n])
+        ? [a[0][n], a[1][n]].min() : [a[0][n], a[1][n]].max()))
+  # the slots that get the incoming amount; a limit is never below its request
+  - name: conceded
+    expression: >-
+      variables.amounts.transformList(i, a, [0, 1, 2, 3].filter(n,
+        a[0][n] != (n < 2 && variables.chosen[i][n + 2] > variables.chosen[i][n] ? [a[0][n], a[1][n]].max() : variables.chosen[i][n])))
   - name: yields
     expression: >-
-      variables.isEdit ? variables.cBack.size() + variables.iBack.size() > 0
-        : variables.isUndo && (variables.cBack.exists(n, i, variables.cUndone[n] != variables.want[variables.cs[i].name])
-          || variables.iBack.exists(n, i, variables.iUndone[n] != variables.want[variables.is[i].name]))
+      variables.isOverridden || variables.managed.exists(i, m, m.new != m.old
+        && (variables.isEdit ? m.new != m.want : variables.isUndo && m.isHit && variables.conceded[i].size() > 0))
   # true if only stale blocks and kapr's annotation differ from the live template
   - name: resync
     expression: >-
@@ -127,15 +152,15 @@ spec:
     jsonPatch:
       expression: >-
         (variables.yields
-          ? variables.cBack.transformList(n, i, !variables.isEdit, JSONPatch{op: 'add',
-              path: '/spec/template/spec/containers/' + string(i) + '/resources', value: variables.cUndone[n]})
-            + variables.iBack.transformList(n, i, !variables.isEdit, JSONPatch{op: 'add',
-              path: '/spec/template/spec/initContainers/' + string(i) + '/resources', value: variables.iUndone[n]})
-            + (has(object.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/metadata/annotations', value: {}}])
-            + [JSONPatch{op: 'add', path: '/metadata/annotations/kapr.dev~1persist', value: 'off'}]
-            + (!variables.hasPodPolicy ? []
-              : (has(object.spec.template.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations', value: {}}])
-                + [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations/kapr.dev~1persist', value: 'off'}])
+          ? variables.managed.transformList(i, m, m.isHit && !(variables.isEdit && m.new != m.old),
+              [JSONPatch{op: 'add', path: string(m.path), value: m.want}]
+              + variables.conceded[i].filter(n, (variables.isOverridden || m.new != m.old) && variables.texts[i][0][n] != '').map(n,
+                  variables.texts[i][1][n] == ''
+                    ? JSONPatch{op: 'remove', path: string(m.path) + '/' + variables.slots[n].join('/')}
+                    : JSONPatch{op: 'add', path: string(m.path) + '/' + variables.slots[n].join('/'), value: variables.texts[i][1][n]})
+            ).flatten()
+            + (has(object.spec.template.metadata.annotations) ? [] : [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations', value: {}}])
+            + [JSONPatch{op: 'add', path: '/spec/template/metadata/annotations/kapr.dev~1overridden', value: variables.overrideMark}]
           : variables.resync
           ? variables.cHits.filter(i, variables.cRes[i] != variables.oldCRes[i]).map(i, JSONPatch{op: 'add',
               path: '/spec/template/spec/containers/' + string(i) + '/resources',

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::block::{ResourceBlock, ResourceBlocks};
-use super::{OPT_OUT, REVISION};
+use super::{OPT_OUT, OVERRIDDEN, REVISION};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::managed_by::Deployer;
 use crate::core::model::workload::operator_owner::OperatorOwner;
@@ -30,6 +30,8 @@ pub struct TemplateResources {
     pub containers: Vec<ContainerBlock>,
     /// The value of the revision annotation.
     pub revision: Option<String>,
+    /// The number of the last policy whose values someone has changed with kubectl, or 0. A new policy takes the next one.
+    pub override_mark: u32,
     /// Whether the template has an annotations map, which a JSON patch needs to know.
     pub has_annotations: bool,
     /// Whether the workload is annotated `kapr.dev/persist=off`.
@@ -57,6 +59,9 @@ impl TemplateResources {
             uid: meta["uid"].as_str()?.to_owned(),
             containers: containers(&template["spec"])?,
             revision: annotation(&template["metadata"], REVISION),
+            override_mark: annotation(&template["metadata"], OVERRIDDEN)
+                .and_then(|mark| mark.parse().ok())
+                .unwrap_or(0),
             has_annotations: template["metadata"]["annotations"].is_object(),
             opted_out: annotation(meta, OPT_OUT).as_deref() == Some("off"),
             manifest: manifest.as_ref().and_then(blocks_of),
