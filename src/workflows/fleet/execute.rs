@@ -107,6 +107,8 @@ struct Fleet<'a> {
     outcomes: Vec<Option<WorkloadOutcome>>,
     /// The error that has stopped a sequence.
     error: Option<CommandError>,
+    /// The member whose rollback by someone else has stopped the fleet.
+    rolled_back: Option<usize>,
 }
 
 impl<'a> Fleet<'a> {
@@ -134,7 +136,8 @@ impl<'a> Fleet<'a> {
                 .counting_idle(matches!(after_failure, AfterFailure::Tolerate { counts_idle: true, .. }))
                 .stopping_by(rule);
         let outcomes = vec![None; workloads.len()];
-        let mut fleet = Self { workloads, options, screen, wave_by_member, scheduler, outcomes, error: None };
+        let mut fleet =
+            Self { workloads, options, screen, wave_by_member, scheduler, outcomes, error: None, rolled_back: None };
 
         screen.report_now(&FleetEvent::Started(start_event));
         for (member, surveyed) in workloads.iter().enumerate() {
@@ -170,7 +173,6 @@ impl<'a> Fleet<'a> {
     async fn schedule(&mut self, shutdown: &Shutdown) {
         let rollbacks = &RollbackWatch::new(self.workloads);
         let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
-        let mut is_rollback_reported = false;
         let mut last_ended = None;
         let mut overlaps = Overlaps::default();
         let shows_each_run = self.shows_each_run();
@@ -212,7 +214,7 @@ impl<'a> Fleet<'a> {
             let others = overlaps.end(member).into_iter().filter(has_run);
             outcome.name_other_changes(&others.map(|other| self.label(other)).collect::<Vec<_>>());
             rollbacks.add(member, &outcome);
-            if let Some(undone) = rollbacks.found().filter(|_| !std::mem::replace(&mut is_rollback_reported, true)) {
+            if let Some(undone) = rollbacks.found().filter(|_| self.rolled_back.is_none()) {
                 self.stop_after_rollback(undone);
             }
             self.end(member, outcome);
@@ -229,6 +231,7 @@ impl<'a> Fleet<'a> {
         let notice = format!("someone has rolled back {}, so no further workload starts", self.label(member));
         self.screen.report_now(&FleetEvent::Notice(notice));
         self.scheduler.stop(Exit::PartiallyDone);
+        self.rolled_back = Some(member);
     }
 
     fn announce_wave(&self, wave: usize) {
@@ -333,11 +336,15 @@ impl<'a> Fleet<'a> {
         let members = self.workloads.iter().map(|surveyed| &surveyed.member.workload);
         let labels = selection.and_then(|selection| selection.label_flags(&session.connection.namespace));
 
+        // The same command would give that workload the values again.
+        let without_undone =
+            self.rolled_back.map(|member| format!("rerun the same command without {}", self.label(member)));
+
         Reselection {
             files: files.filter(|files| files.select_exactly(members)).map(|files| files.flags),
             lacks_changes: self.options.is_unread,
             labels: labels.filter(|_| !self.options.is_partial),
-            command_line: command_line.filter(|_| !reads_stdin),
+            command_line: without_undone.or(command_line.filter(|_| !reads_stdin)),
             added_flag: remedy,
             drop_blocked: self.drop_blocked(session),
             drop_unmeasured: self.drop_unmeasured(session),
