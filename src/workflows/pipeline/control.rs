@@ -4,7 +4,7 @@
 //!
 //! 1. Choose what to undo. That is the last change ([`Undo`]), or everything since a run ([`ReturnToRun`]). If the last run
 //!    has not made that change, the choice includes a new run to record.
-//! 2. Judge it. A hazard keeps a value from being restored, and a rollback that would preempt pods is refused.
+//! 2. Judge it. A hazard keeps a value from being restored, or refuses `--to-run`. Preempting pods is refused too.
 //! 3. Describe it: the warnings, the decreases that remain, and what becomes of the template ([`TemplateFate`]).
 
 use super::{Preflight, Prepared, Warn};
@@ -297,7 +297,7 @@ impl<'a> ControlRequest<'a> {
     }
 }
 
-/// A run that lowers nothing needs no pods.
+/// Reads the pods only if the run lowers a value, because no other run has hazards.
 async fn hazards_of_resume(
     session: &Session,
     workload: &WorkloadView,

@@ -9,8 +9,9 @@
 //! |---|---|
 //! | 500m | 500m |
 //! | 300m, which an earlier run has validated | 300m |
-//! | 700m from a resize by hand, or from an aborted run | 700m |
-//! | 300m, which an aborted run has left | 500m, because no canary has passed 300m |
+//! | 700m or 300m from a resize by hand | that amount |
+//! | 700m, which an aborted run has left | 700m, because the pods may need it |
+//! | 300m, which an aborted run has left | 500m, because someone has stopped that decrease |
 //! | 100m from a `LimitRange`, while the template had no value | no value, or 100m in a manifest |
 //! | different amounts | the validated one, or else the most frequent one |
 //!
@@ -98,8 +99,8 @@ impl UndoPlan {
         }
     }
 
-    /// The adoption whose undo applies the plan. Unlike [`Self::apply`], that can remove a value, and keeps the spelling
-    /// of the others.
+    /// Puts the old amounts into the blocks that the adoption's undo writes, if the template still has the adopted ones.
+    /// Unlike [`Self::apply`], that can remove a value, and keeps the spelling of the others.
     pub(crate) fn apply_to_adoption(&self, mut adoption: Adoption) -> Adoption {
         for (name, previous) in &mut adoption.previous {
             let Some(adopted) = adoption.desired.get(name) else { continue };
@@ -113,7 +114,7 @@ impl UndoPlan {
         adoption
     }
 
-    /// The `previous` block with the values that stay, and with the old amounts of the `spelled_out` origins.
+    /// The `previous` block with the values that stay. It gets an old amount only if its origin is to be `spelled_out`.
     fn block(
         &self,
         container: &str,

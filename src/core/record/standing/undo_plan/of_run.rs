@@ -71,10 +71,10 @@ fn named_row(run: &RunSummary, tried: &Setting, past: &Past<'_>) -> Option<Row> 
 fn derived_row(run: &RunSummary, tried: &Setting, past: &Past<'_>) -> Option<Row> {
     let slot = &tried.slot;
     let validated = past.ledger.validated.get(slot).map(|validated| validated.amount);
-    let is_retracted = run.has_passed() && !matches!(run.outcome, RunOutcome::Aborted { .. });
+    let has_validated = run.has_passed() && !matches!(run.outcome, RunOutcome::Aborted { .. });
 
-    // The run has only tried the validated amount again.
-    if validated == Some(tried.amount) && !is_retracted {
+    // A failed or aborted repeat of the validated amount leaves that amount in force.
+    if validated == Some(tried.amount) && !has_validated {
         return Some(Row::new([], validated, Origin::Resize));
     }
 
@@ -107,7 +107,7 @@ fn amounts_before(run: &RunSummary, slot: &Slot) -> Vec<u64> {
     let in_template = run.started.template.given(slot);
     let mut amounts = baselines(run, slot).flatten().collect::<Vec<_>>();
 
-    // A failed canary makes no resize by hand lasting.
+    // A run that has failed has not validated what its pods had from a resize by hand, so the template's amount counts.
     if let Some(by_hand) = run.started.resized_by_hand.amount(slot).filter(|_| !run.has_passed()) {
         amounts = amounts.into_iter().filter_map(|old| if old <= by_hand { in_template } else { Some(old) }).collect();
     }
@@ -133,11 +133,12 @@ impl Past<'_> {
         let is_validated = self.ledger.validated.get(slot).is_some_and(|validated| validated.amount == amount);
         let is_by_hand = run.started.resized_by_hand.amount(slot) == Some(amount);
 
+        // The rollback of an earlier run has resized the pods to the amount, perhaps away from the template's.
         let in_template = run.started.template.given(slot);
         let mut undone = self.ledger.open_plans(slot).filter_map(|plan| plan.rows.get(slot));
         let is_restored = undone.any(|row| {
-            let has_left_template = in_template.is_some_and(|tried| row.tried.contains(&tried));
-            row.old == Some(amount) && (row.origin == Origin::Resize || has_left_template)
+            let template_has_tried = in_template.is_some_and(|tried| row.tried.contains(&tried));
+            row.old == Some(amount) && (row.origin == Origin::Resize || template_has_tried)
         });
 
         let is_abandoned = self.ledger.is_abandoned(slot, amount);

@@ -34,7 +34,8 @@ impl UndoPlan {
     }
 }
 
-/// The amounts of the pods, and that of the template unless a run had replaced it on all of them.
+/// The amounts that the pods had after the run. New pods got the template's amount, so that is one of them, unless an
+/// earlier run had given all pods another.
 fn amounts_then(
     number: u32,
     timeline: &ValueTimeline,
