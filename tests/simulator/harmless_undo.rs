@@ -376,6 +376,18 @@ async fn a_rollback_leaves_only_what_another_client_has_changed(
     values.into_iter().for_each(|value| shop.assert_all_at("web", value));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_rollback_leaves_a_pod_whose_new_request_is_above_the_old_limit() {
+    let shop = World::new().deployment("web", 2, "requests.memory=200Mi,limits.memory=256Mi").start().await;
+    shop.kapr(&format!("rollout deployment/web --set limits.memory=1Gi {AT_ONCE}")).await.succeeds();
+    resize_by_hand(&shop, &json!({"requests": {"memory": "600Mi"}})).await;
+
+    let output = shop.kapr("rollback deployment/web --yes -o json").await.exits_with(8);
+
+    shop.assert_all_at("web", "requests.memory=600Mi,limits.memory=1Gi");
+    assert!(!output.result()["next"].to_string().contains("evict"), "{}", output.result());
+}
+
 fn rule(kind: &str, spec: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "cap", "namespace": NAMESPACE}, "spec": spec})
 }
@@ -414,6 +426,9 @@ async fn a_rollback_leaves_a_workload_that_can_create_pods(
     assert!(template.contains("requests.cpu=500m"), "{template}");
     assert_eq!(template.contains("limits.memory=1Gi"), is_admitted || persist.is_empty(), "{template}");
     assert!(!output.result()["next"].to_string().contains("evict"), "{}", output.result());
+    if !persist.is_empty() {
+        shop.assert_all_at("web", "requests.cpu=500m");
+    }
 }
 
 /// The rollback comes while the first workload is running, or during the second.
@@ -431,9 +446,10 @@ async fn a_fleet_stops_after_a_rollback(#[case] minutes: u64, #[case] line: &str
     let mut fleet = shop.spawn("rollout -f shop.yaml --yes --parallel 1 --max-failed 0 --steps 100% --pause 2m");
     fleet.run_for(Duration::from_mins(minutes)).await;
     fleet.during(shop.kapr(line)).await.succeeds();
-    fleet.end().await.exits_with(8);
+    let output = fleet.end().await.exits_with(8);
 
     assert_eq!(shop.pods_at("c", "requests.cpu=200m"), usize::from(goes_on));
+    assert_eq!(output.stdout.contains("the same command without deployment/a"), !goes_on, "{}", output.stdout);
 }
 
 #[tokio::test(start_paused = true)]

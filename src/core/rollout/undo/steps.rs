@@ -46,9 +46,10 @@ impl Undo {
     /// An evicted pod would never be replaced, so its eviction gives way to the advice and a retry of the rollback.
     pub(crate) fn forgo_eviction(&mut self, objection: &AdmissionObjection) {
         self.steps.retain(|step| !matches!(step, UndoStep::Run(command) if command.verb == Verb::Evict));
-        let advice = format!("evict no pod, because {objection}. To finish the undo, first change that rule");
-        self.steps.push(UndoStep::RemoveHazard(advice));
-        self.steps.push(UndoStep::Run(command("rollback", &self.workload).with_purpose(Purpose::Retry)));
+        let advice =
+            format!("evict no pod: with the old values, {objection}. To finish the undo, first change that rule");
+        let retry = command("rollback", &self.workload).with_purpose(Purpose::Retry);
+        self.steps.splice(..0, [UndoStep::RemoveHazard(advice), UndoStep::Run(retry)]);
     }
 
     /// The steps that no command takes, as sentences without the last period.

@@ -11,7 +11,7 @@
 //! Pods of a superseded run keep its values until a step selects them, so none shrinks only to grow again. The rest are
 //! restored after the last step. A rollback restores the values from before both runs.
 
-use super::state::PodGoal;
+use super::state::{PodGoal, TrackedRunPod};
 use crate::core::model::pod::pod_health::Restarts;
 use crate::core::model::pod::resize;
 use crate::core::model::pod::stalled_resize::settled_resources;
@@ -21,21 +21,28 @@ use crate::core::preflight::reversibility::can_lower_memory_limit;
 use crate::core::record::journal::{KeptValue, RecordedPod, Run};
 use crate::core::rollout::machine::health::reverts::describe_manager;
 
-/// Checks that every value that the run has touched comes from the baseline, this run or a superseded run. While a
-/// resize is pending or was in progress before the run, or if kapr itself wrote a spec that was never applied, the
-/// applied value may satisfy this instead.
+/// Checks that every value that the run has touched, or that is in its way, comes from the baseline, this run or a
+/// superseded run. While a resize is pending or was in progress before the run, or if kapr itself wrote a spec that was
+/// never applied, the applied value may satisfy this instead.
 pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
     if replaces_any_value(run, view) {
         return Ok(());
     }
 
     let may_be_unapplied = is_stalled(run, view) || view.is_resized_by_kapr();
+    let with_others = baseline_of(run, recorded, view);
     for (name, baseline) in &*recorded.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
         };
         let applied = settled_resources(view, container).without_zero_limits();
-        for key in ResourceKey::ALL.into_iter().filter(|key| touches(run, name, *key)) {
+
+        // Another client's request may be above a limit that the run sets or restores.
+        let old = with_others[name];
+        let new = old.overlaid(&run.started.target.get(name).copied().unwrap_or_default());
+        let fits = [old, new].iter().all(|values| values.without_zero_limits().request_above_limit().is_none());
+
+        for key in ResourceKey::ALL.into_iter().filter(|key| touches(run, name, *key) || !fits) {
             let current = container.desired.without_zero_limits().get(key);
             let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);
             let is_accounted_for = is_ours(current) || (may_be_unapplied && is_ours(applied.get(key)));
@@ -111,20 +118,20 @@ pub(crate) fn desired_resources(
     run: &Run,
     recorded: &RecordedPod,
     view: &PodView,
-    goal: &PodGoal,
+    pod: &TrackedRunPod,
     server_minor: u32,
 ) -> ContainerResources {
     let container_values = |(name, baseline): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         let spec = container.map_or_default(|c| c.desired);
         let target = || run.started.target.get(name).copied().unwrap_or_default();
-        let resources = match goal {
+        let resources = match &pod.goal {
             PodGoal::Unchanged => spec,
             PodGoal::Target => spec.overlaid(baseline).overlaid(&target()),
             PodGoal::Baseline if can_lower_memory_limit(view, name, server_minor) => {
-                restored(run, name, &spec, baseline)
+                restored(run, pod, name, &spec, baseline)
             }
-            PodGoal::Baseline => with_memory_limit_of(&spec, restored(run, name, &spec, baseline), view.qos),
+            PodGoal::Baseline => with_memory_limit_of(&spec, restored(run, pod, name, &spec, baseline), view.qos),
             // A resize that the kubelet has accepted will complete, even if status does not show all of it yet.
             PodGoal::Current | PodGoal::RestoreAbandoned(_) if resize::is_accepted(view) => spec,
             PodGoal::Current | PodGoal::RestoreAbandoned(_) => {
@@ -148,11 +155,12 @@ pub(crate) fn desired_resources(
     baseline_of(run, recorded, view).iter().map(container_values).collect()
 }
 
-/// The baseline, with the higher amounts of `spec` that the rollback keeps.
-fn restored(run: &Run, container: &str, spec: &Resources, baseline: &Resources) -> Resources {
+/// The baseline, with the amounts of `spec` that the rollback keeps. A pod may get an increase that the template cannot.
+fn restored(run: &Run, pod: &TrackedRunPod, container: &str, spec: &Resources, baseline: &Resources) -> Resources {
     let mut values = spec.overlaid(baseline);
     for KeptValue { slot, .. } in run.started.kept.iter().filter(|kept| kept.slot.container == container) {
-        values.set(slot.key, values.get(slot.key).max(spec.get(slot.key)));
+        let old = values.get(slot.key).filter(|_| !pod.skips_kept_increases);
+        values.set(slot.key, old.max(spec.get(slot.key)));
     }
     values
 }

@@ -109,7 +109,7 @@ pub(crate) fn next_patches(
             continue;
         }
         let Some((view, recorded)) = observation.pods.get(uid).zip(run.pods.get(uid)) else { continue };
-        let changes = changes(desired_resources(run, recorded, view, &pod.goal, server_minor), view);
+        let changes = changes(desired_resources(run, recorded, view, pod, server_minor), view);
         let changes =
             patch_order::next_part(run, pod, view, changes, limits.holds_decreases, observation.connected_now);
         if changes.is_empty() {

@@ -45,6 +45,8 @@ pub(crate) struct TrackedRunPod {
     pub unavailable: bool,
     /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
     pub mutated: bool,
+    /// Its restore has failed, and is tried once more without the increases that the template could not get.
+    pub skips_kept_increases: bool,
     pub observed: PodFacts,
     /// The pod's observed transitions from ready to not ready.
     pub losses: ReadinessLosses,
@@ -196,6 +198,7 @@ impl TrackedRunPod {
             needs_restart: false,
             unavailable: false,
             mutated: false,
+            skips_kept_increases: false,
             observed: PodFacts::default(),
             losses: ReadinessLosses::default(),
             restarted_at: None,

@@ -96,7 +96,16 @@ pub(crate) fn reconcile_pod(
     {
         pod.observed.restarted_early = pod_health::restart_counts(view) != recorded.restarts;
     }
-    Some(reconciler.evaluate(recorded, view, pod))
+
+    let pod = reconciler.evaluate(recorded, view, pod);
+    let is_abandoned =
+        matches!((&pod.goal, &pod.progress), (PodGoal::RestoreAbandoned(_), PodProgress::NotRestored(_)));
+    if is_abandoned && !pod.skips_kept_increases && !reconciler.run.started.kept.is_empty() {
+        let (goal, progress) = (PodGoal::Baseline, PodProgress::NEEDS_FIRST_PATCH);
+        let retry = TrackedRunPod { goal, progress, skips_kept_increases: true, attempt_started: None, ..pod };
+        return reconcile_pod(reconciler, uid, view, Some(&retry));
+    }
+    Some(pod)
 }
 
 impl PodReconciler<'_> {
@@ -305,7 +314,7 @@ impl PodReconciler<'_> {
         {
             return PodProgress::Foreign(why.into());
         }
-        let desired = desired_resources(self.run, recorded, view, &pod.goal, self.server_minor);
+        let desired = desired_resources(self.run, recorded, view, pod, self.server_minor);
         if let PodGoal::Current | PodGoal::RestoreAbandoned(_) = &pod.goal {
             return if resize::spec_difference(view, &desired).is_some() {
                 needs_patch(&pod.progress)

@@ -65,11 +65,13 @@ impl PodReconciler<'_> {
                 PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
                 PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
                 PodTransition::AbandonRestore(reason) => {
+                    let skips_kept_increases = pod.skips_kept_increases;
                     let TrackedRunPod { lost_patch_until, needs_restart, mutated, observed, eviction, node, .. } = pod;
                     let goal = PodGoal::RestoreAbandoned(reason);
                     let next = TrackedRunPod::new(pod.disposition, goal, PodProgress::NEEDS_FIRST_PATCH, self.now);
                     let mut pod =
                         TrackedRunPod { lost_patch_until, eviction, needs_restart, mutated, observed, node, ..next };
+                    pod.skips_kept_increases = skips_kept_increases;
                     pod.progress = self.observed_progress(recorded, Some(view), &pod);
                     return self.with_availability(pod, deadlines);
                 }
