@@ -331,8 +331,12 @@ async fn a_rollback_leaves_the_request_that_the_first_limit_implied(#[case] late
 }
 
 async fn resize_by_hand(shop: &Shop, resources: &Value) {
+    resize_some_by_hand(shop, usize::MAX, resources).await;
+}
+
+async fn resize_some_by_hand(shop: &Shop, pods: usize, resources: &Value) {
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": resources}]}});
-    for name in shop.pod_names("web") {
+    for name in shop.pod_names("web").into_iter().take(pods) {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}/resize?fieldManager=kubectl-patch");
         shop.sandbox
             .request("PATCH", &path, "application/strategic-merge-patch+json", patch.to_string().into())
@@ -380,11 +384,11 @@ async fn a_rollback_leaves_only_what_another_client_has_changed(
 async fn a_rollback_leaves_a_pod_whose_new_request_is_above_the_old_limit() {
     let shop = World::new().deployment("web", 2, "requests.memory=200Mi,limits.memory=256Mi").start().await;
     shop.kapr(&format!("rollout deployment/web --set limits.memory=1Gi {AT_ONCE}")).await.succeeds();
-    resize_by_hand(&shop, &json!({"requests": {"memory": "600Mi"}})).await;
+    resize_some_by_hand(&shop, 1, &json!({"requests": {"memory": "600Mi"}})).await;
 
     let output = shop.kapr("rollback deployment/web --yes -o json").await.exits_with(8);
 
-    shop.assert_all_at("web", "requests.memory=600Mi,limits.memory=1Gi");
+    assert_eq!(["limits.memory=1Gi", "limits.memory=256Mi"].map(|limit| shop.pods_at("web", limit)), [1, 1]);
     assert!(!output.result()["next"].to_string().contains("evict"), "{}", output.result());
 }
 
@@ -450,6 +454,24 @@ async fn a_fleet_stops_after_a_rollback(#[case] minutes: u64, #[case] line: &str
 
     assert_eq!(shop.pods_at("c", "requests.cpu=200m"), usize::from(goes_on));
     assert_eq!(output.stdout.contains("the same command without deployment/a"), !goes_on, "{}", output.stdout);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fleet_waits_to_see_what_a_takeover_wants() {
+    let shop =
+        World::new().deployment("a", 1, "requests.cpu=500m").deployment("b", 1, "requests.cpu=500m").start().await;
+    shop.recommend(&["a requests.cpu=200m", "b requests.cpu=200m"]);
+    let mut fleet = shop.spawn("rollout -f shop.yaml --yes --parallel 1 --max-failed 0 --steps 100% --pause 2m");
+    fleet.run_for(Duration::from_mins(1)).await;
+
+    let mut rollback = shop.spawn("rollback deployment/a --supersede --yes");
+    rollback.run_for(Duration::from_millis(500)).await;
+    fleet.run_for(Duration::from_secs(12)).await;
+    let (fleet, rollback) = tokio::join!(fleet.end(), rollback.end());
+
+    rollback.succeeds();
+    fleet.exits_with(8);
+    shop.assert_all_at("b", "requests.cpu=500m");
 }
 
 #[tokio::test(start_paused = true)]

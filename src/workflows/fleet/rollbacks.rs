@@ -50,7 +50,8 @@ struct Reading {
 #[derive(Clone, Copy, Default)]
 struct Requests {
     last_rolled_back: Option<u32>,
-    is_takeover_pending: bool,
+    /// The unfinished run that no other process has continued yet.
+    unclaimed: Option<u32>,
 }
 
 impl<'a> RollbackWatch<'a> {
@@ -92,7 +93,7 @@ impl<'a> RollbackWatch<'a> {
             for (member, run) in runs {
                 let requests = reading.requests_of(&self.workloads[member]);
                 let is_recent = run.taken_over_at.is_some_and(|at| at.elapsed() < TAKEOVER_TIME);
-                is_undecided |= is_recent && requests.is_takeover_pending;
+                is_undecided |= is_recent && requests.unclaimed == Some(run.number);
                 if requests.last_rolled_back >= Some(run.number) {
                     self.found.get_or_init(|| member);
                 }
@@ -131,7 +132,9 @@ impl Requests {
     fn of(record: &Record) -> Self {
         let under_way = record.active().filter(|run| run.is_undoing_on_request()).map(|run| run.started.run);
         let ended = record.last_requested_rollback().map(|run| run.started.run);
-        Self { last_rolled_back: under_way.or(ended), is_takeover_pending: record.supersede_request.is_some() }
+        let unclaimed = record.active().filter(|run| run.stopped.is_some() || run.resumed.is_none());
+
+        Self { last_rolled_back: under_way.or(ended), unclaimed: unclaimed.map(|run| run.started.run) }
     }
 }
 
