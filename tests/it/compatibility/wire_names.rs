@@ -4,7 +4,7 @@
 //! Each line of the pinned file is the set of names of one type, variant, `json!` object or code table. The file has no
 //! Rust names or paths, so moves and renames do not affect it. Append new lines; never change an existing one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -24,6 +24,10 @@ type Names = BTreeSet<String>;
 #[derive(Default)]
 struct Collector {
     groups: BTreeSet<Names>,
+    /// The groups of the structs, by their names.
+    structs: BTreeMap<String, Names>,
+    /// The group of a struct, and the name of a type that is flattened into it.
+    flattened: Vec<(Names, String)>,
     /// Whether `json!` in the current file builds output rather than an API request.
     is_output_file: bool,
 }
@@ -81,7 +85,13 @@ impl Visit<'_> for Collector {
 
     fn visit_item_struct(&mut self, item: &syn::ItemStruct) {
         if has_argument(&item.attrs, "derive", "Serialize") {
-            self.groups.insert(field_names(&item.fields, serde_option(&item.attrs, "rename_all").as_deref()));
+            let names = field_names(&item.fields, serde_option(&item.attrs, "rename_all").as_deref());
+            for field in item.fields.iter().filter(|field| has_argument(&field.attrs, "serde", "flatten")) {
+                let syn::Type::Path(inner) = &field.ty else { continue };
+                self.flattened.extend(inner.path.get_ident().map(|inner| (names.clone(), inner.to_string())));
+            }
+            self.structs.insert(item.ident.to_string(), names.clone());
+            self.groups.insert(names);
         }
     }
 
@@ -172,7 +182,10 @@ fn serialized_names_are_unchanged() {
     let pinned = std::fs::read_to_string(PINNED).unwrap();
     let pinned = pinned.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect();
 
-    let (lost, new) = (missing(&pinned, &collector.groups), missing(&collector.groups, &pinned));
+    let joined = collector.flattened.iter().filter_map(|(outer, inner)| Some(outer | collector.structs.get(inner)?));
+    let written = joined.chain(collector.groups.iter().cloned()).collect();
+
+    let (lost, new) = (missing(&pinned, &written), missing(&collector.groups, &pinned));
     assert!(lost.is_empty(), "keep these names, with #[serde(rename)] if necessary:\n{lost}");
     assert!(new.is_empty(), "append these lines to {PINNED}:\n{new}");
 }
