@@ -5,6 +5,7 @@
 //! After it, [`final_check`] gives the [`outcome`]. [`undo`] says how a change is taken back.
 
 pub(crate) mod adopt;
+mod baseline;
 pub(crate) mod command_outcome;
 pub(crate) mod control;
 pub(crate) mod effect;

@@ -33,7 +33,6 @@ mod standing;
 mod startup;
 
 pub(crate) use self::guard::FACTS_LIFETIME;
-pub(super) use self::pods::desired::baseline_of;
 pub(crate) use self::reconciler::ReconcileOutput;
 pub use self::reconciler::{Rollout, reconcile};
 pub(crate) use result::{add_preempted, stopped_result};

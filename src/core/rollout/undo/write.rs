@@ -12,8 +12,8 @@ use crate::core::record::journal::adoption::AdoptionState;
 use crate::core::record::journal::{PodDisposition, Run};
 use crate::core::record::persist::ResourceBlock;
 use crate::core::record::standing::{UndoPlan, lowered, raised};
+use crate::core::rollout::baseline::baseline_of;
 use crate::core::rollout::final_check::rollback::AffectedPods;
-use crate::core::rollout::machine::baseline_of;
 
 /// Old values, and the values that they replace.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -15,9 +15,10 @@ use crate::core::preflight::eligibility;
 use crate::core::preflight::plan;
 use crate::core::record::evidence::restarting::is_due_to_exit;
 use crate::core::record::journal::{PodDisposition, RecordedPod, Run, RunSummary, Stage};
+use crate::core::rollout::baseline::baseline_of;
 use crate::core::rollout::machine::health::unwell;
 use crate::core::rollout::machine::health::{readiness, recovery, rescue, reverts};
-use crate::core::rollout::machine::pods::desired::{baseline_of, causes_restart, check_not_foreign, desired_resources};
+use crate::core::rollout::machine::pods::desired::{causes_restart, check_not_foreign, desired_resources};
 use crate::core::rollout::machine::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::rollout::observation::ObservedWorkload;
 
