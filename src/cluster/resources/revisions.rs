@@ -26,22 +26,23 @@ pub(super) struct StoredTemplate {
     created: Option<Timestamp>,
     last_written: Option<Timestamp>,
     is_replica_set: bool,
-    /// Its annotations list numbers that it had before.
-    has_earlier_numbers: bool,
+    /// The numbers that a ReplicaSet has had before, oldest first.
+    earlier_numbers: Vec<u64>,
 }
 
 impl StoredTemplate {
     fn new(meta: &ObjectMeta, number: u64, spec: &Spec, is_replica_set: bool) -> Self {
         let writes = meta.managed_fields.iter().flatten().filter_map(|entry| Some(from_api(entry.time.as_ref()?.0)));
         let created = meta.creation_timestamp.as_ref().map(|time| from_api(time.0));
-        let has_earlier_numbers = meta.annotations.iter().flatten().any(|(key, _)| key.ends_with("/revision-history"));
+        let history = meta.annotations.iter().flatten().filter(|(key, _)| key.ends_with("/revision-history"));
+        let earlier_numbers = history.flat_map(|(_, list)| list.split(',')).filter_map(|text| text.parse().ok());
         Self {
             number,
             template: template_resources(spec),
             created,
             last_written: writes.max(),
             is_replica_set,
-            has_earlier_numbers,
+            earlier_numbers: earlier_numbers.collect(),
         }
     }
 
@@ -68,7 +69,7 @@ impl StoredTemplate {
     }
 
     fn is_reused(&self, earlier: &[Self]) -> bool {
-        self.has_earlier_numbers || earlier.iter().any(|other| other.created > self.created)
+        !self.earlier_numbers.is_empty() || earlier.iter().any(|other| other.created > self.created)
     }
 }
 
@@ -88,7 +89,20 @@ pub(super) fn in_order(stored: impl Iterator<Item = Option<StoredTemplate>>) -> 
         first_released: if one.is_reused(&stored[..index]) { one.created } else { None },
         template: one.template.clone(),
     });
-    Some(revisions.collect())
+    let mut revisions = revisions.collect::<Vec<_>>();
+
+    revisions.extend(stored.iter().flat_map(|one| earlier_returns(one, &stored)));
+    revisions.sort_by_key(|revision| revision.number);
+    Some(revisions)
+}
+
+/// The returns to a template before its last one. Without them, the revisions on both sides would look consecutive.
+fn earlier_returns<'a>(one: &'a StoredTemplate, all: &'a [StoredTemplate]) -> impl Iterator<Item = TemplateRevision> {
+    one.earlier_numbers.iter().skip(1).filter_map(|&number| {
+        let predecessor = all.iter().rfind(|other| other.number < number)?;
+        let since = predecessor.last_written;
+        Some(TemplateRevision { number, since, first_released: None, template: one.template.clone() })
+    })
 }
 
 /// Those of a StatefulSet or DaemonSet. `None` if they cannot be listed.
@@ -103,18 +117,34 @@ pub(super) async fn controller_revisions(client: &Client, workload: &WorkloadVie
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_reused_replica_set_is_dated_by_the_end_of_its_predecessor() {
-        let at = |second| Timestamp::from_second(second).ok();
-        let set = |number, created, last_written| StoredTemplate {
+    fn at(second: i64) -> Option<Timestamp> {
+        Timestamp::from_second(second).ok()
+    }
+
+    fn set(number: u64, created: i64, last_written: i64) -> StoredTemplate {
+        StoredTemplate {
             number,
             template: ContainerResources::new(),
             created: at(created),
             last_written: at(last_written),
             is_replica_set: true,
-            has_earlier_numbers: false,
-        };
+            earlier_numbers: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_reused_replica_set_is_dated_by_the_end_of_its_predecessor() {
         let revisions = in_order([set(3, 10, 90), set(2, 20, 30)].into_iter().map(Some)).unwrap();
         assert_eq!(revisions.iter().map(|revision| revision.since).collect::<Vec<_>>(), [at(20), at(30)]);
+    }
+
+    #[test]
+    fn each_return_to_a_template_is_a_revision() {
+        let reused = StoredTemplate { earlier_numbers: vec![1, 3], ..set(5, 10, 90) };
+
+        let revisions = in_order([reused, set(2, 20, 30), set(4, 40, 50)].into_iter().map(Some)).unwrap();
+
+        let dates = revisions.iter().map(|revision| (revision.number, revision.since)).collect::<Vec<_>>();
+        assert_eq!(dates, [(2, at(20)), (3, at(30)), (4, at(40)), (5, at(50))]);
     }
 }

@@ -13,6 +13,7 @@ use crate::sandbox::object::{is_deleting, key_of, name_of, namespace_of, transit
 use crate::sandbox::state::SandboxState;
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
+const REVISION_HISTORY: &str = "deployment.kubernetes.io/revision-history";
 
 /// As in kubectl, `new` is the ReplicaSet that matches the current template, and `old` holds all others.
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
@@ -51,7 +52,15 @@ fn next_revision(sets: &[Arc<Value>]) -> u64 {
 
 fn annotate_revision(state: &mut SandboxState, set: &Key, deployment: &Key, revision: u64) {
     let text = revision.to_string();
-    state.update(&REPLICA_SETS, set, |o| o["metadata"]["annotations"][REVISION] = text.clone().into());
+    state.update(&REPLICA_SETS, set, |o| {
+        let former = revision_of(o);
+        let annotations = &mut o["metadata"]["annotations"];
+        if (1..revision).contains(&former) {
+            let earlier = annotations[REVISION_HISTORY].as_str().map_or_default(|numbers| format!("{numbers},"));
+            annotations[REVISION_HISTORY] = format!("{earlier}{former}").into();
+        }
+        annotations[REVISION] = text.clone().into();
+    });
     state.update(&DEPLOYMENTS, deployment, |o| o["metadata"]["annotations"][REVISION] = text.into());
 }
 
