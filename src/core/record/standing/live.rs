@@ -98,17 +98,20 @@ impl Facts<'_> {
         let mut taken_back =
             self.runs.iter().filter(|other| other.started.run > run.started.run && other.is_taken_back());
         let has_moved_on = later.any(|run| self.has_taken_effect(run))
-            || taken_back.any(|run| self.went_on_without(value, run, timelines));
+            || taken_back.any(|undone| self.went_on_without(value, run.started.run, undone, timelines));
         let is_superseded = matches!(run.outcome, RunOutcome::Superseded { .. });
         (has_moved_on || is_superseded) && !self.is_on_a_pod(value)
     }
 
-    /// Whether a value that no pod has was lost before this later run was taken back. An undo does not bring it back.
-    fn went_on_without(&self, value: &Setting, run: &RunSummary, timelines: &ValueTimelines) -> bool {
+    /// Whether a value of run `number`, which no pod has, was lost before this later run was taken back. An undo does not
+    /// bring it back.
+    fn went_on_without(&self, value: &Setting, number: u32, run: &RunSummary, timelines: &ValueTimelines) -> bool {
         let began_without = run.started.target.contains_key(&value.slot.container) && !had_before(run, value);
         let ended_without = self.pods.iter().any(|pod| pod.created_at.is_some_and(|at| at <= run.ended));
         let mut periods = timelines.iter().flat_map(|timeline| &timeline.periods);
-        let was_deployed = periods.any(|period| period.in_template && period.run_number() == Some(run.started.run));
+        // The run may only have repeated the one whose values were deployed.
+        let since = Some(number + 1)..=Some(run.started.run);
+        let was_deployed = periods.any(|period| period.in_template && since.contains(&period.run_number()));
         began_without || ended_without || was_deployed || !run.started.task.is_rollout()
     }
 
