@@ -127,9 +127,6 @@ fn manifest(workload: usize, months: &Months) -> Value {
     }
     if months.layout.is_first_unheld && workload == 0 {
         spec["paused"] = false.into();
-        // Unlike kubectl's, the sandbox's apply does not note which fields it has set.
-        let applied = json!({"spec": {"paused": false}}).to_string();
-        metadata["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = applied.into();
     }
     json!({"apiVersion": "apps/v1", "kind": kind(workload), "metadata": metadata, "spec": spec})
 }
@@ -269,6 +266,12 @@ impl World {
     pub async fn sync(&self) {
         for workload in 0..self.workloads {
             let mut manifest = self.read(workload);
+            // Unlike kubectl's, the sandbox's apply does not note which fields it has set.
+            if manifest["spec"].get("paused").is_some() {
+                let applied = manifest.to_string();
+                manifest["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] =
+                    applied.into();
+            }
             // The sandbox's apply removes only the fields that are null.
             proxy_resources(&mut manifest).as_object_mut().unwrap().entry("limits").or_insert(Value::Null);
             self.sandbox.apply(manifest).await.unwrap();
