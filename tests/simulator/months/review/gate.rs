@@ -8,7 +8,7 @@ use super::forge::{Branch, Forge};
 use super::{MERGE, Review};
 use crate::invariants::Invariant;
 use crate::months::steps::SLOTS;
-use crate::months::world::{OTHER_NAMESPACE, reference};
+use crate::months::world::{OTHER_NAMESPACE, quantities, reference};
 use crate::months::{Ran, Simulation};
 
 const USAGE: Option<u8> = Some(2);
@@ -34,6 +34,16 @@ impl Ran {
 impl Simulation {
     pub(super) fn twins_in(&self, work_tree: &Path) -> Vec<Value> {
         (0..self.world.workloads).map(|workload| self.world.twin_in(work_tree, workload)).collect()
+    }
+
+    /// No run tests a twin, so `adopt` refuses its decrease.
+    pub(super) fn lowers_a_twin(&self, work_tree: &Path) -> bool {
+        let amounts = |work_tree| {
+            let twins = self.twins_in(work_tree).into_iter().filter(|_| self.world.layout.has_twins);
+            let all = twins.flat_map(|twin| quantities(&twin["spec"]["template"]));
+            all.map(|quantity| quantity.trim_end_matches(char::is_alphabetic).parse::<u32>().ok())
+        };
+        amounts(work_tree).zip(amounts(self.world.repository.path())).any(|(new, old)| new < old)
     }
 
     /// On the deployed branch, by workload.

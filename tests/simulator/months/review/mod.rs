@@ -232,8 +232,9 @@ impl Simulation {
         let pods_before = self.world.pod_uids();
         let untested_before = self.untested_parts();
         let planned = self.planned_restarts(&review.forge).await;
+        let lowers_a_twin = self.lowers_a_twin(&review.forge.clone_path());
         let ran = self.run_in_clone(&review.forge, "adopt", MERGE).await;
-        if planned.is_some() && !ran.has_deployed {
+        if planned.is_some() && !lowers_a_twin && !ran.has_deployed {
             self.violate(Invariant::MergedAsPlanned, 0, "adopt does not run the merge");
         }
         self.world.settle().await;
