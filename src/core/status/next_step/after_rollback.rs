@@ -82,14 +82,22 @@ impl CurrentState<'_> {
 
         let mut step = self.validation().or_else(|| self.keeping(run, facts))?.step;
         if let Some(first) = step.first_keeping_command() {
-            // The steps after a rollback must not lower a value, unless `--to-run` has asked for it.
-            let is_undo = matches!(run.outcome()?.cause(), Some(Cause::Requested { .. }));
-            if is_undo && run.started.task.returns_to().is_none() && !self.unkept_cuts().is_empty() {
+            if self.would_lower_after_undo() {
                 return None;
             }
             first.purpose = Purpose::KeepEarlier;
         }
         Some(step)
+    }
+
+    /// The steps after a rollback, and after its adoption, must not lower a value, unless `--to-run` has asked for it.
+    pub(super) fn would_lower_after_undo(&self) -> bool {
+        let runs = self.observed.record.all_runs();
+        let last = runs.iter().rfind(|run| !run.started.task.is_adoption() || run.outcome.cause().is_some());
+        let is_undo = last.is_some_and(|run| {
+            matches!(run.outcome.cause(), Some(Cause::Requested { .. })) && run.started.task.returns_to().is_none()
+        });
+        is_undo && !self.unkept_cuts().is_empty()
     }
 
     /// The pod for which the last run has asked more than its node has.

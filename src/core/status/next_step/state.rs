@@ -111,7 +111,8 @@ impl<'a> CurrentState<'a> {
         if self.is_harmful(run) || !outcome.is_validated() || admission_objection(record, &self.standing).is_some() {
             return self.retreat(run);
         }
-        self.validation().or_else(|| self.keeping(run, facts)).unwrap_or_else(|| self.settled(run))
+        let keeping = || self.keeping(run, facts).filter(|_| !self.would_lower_after_undo());
+        self.validation().or_else(keeping).unwrap_or_else(|| self.settled(run))
     }
 
     /// After a later rollout, the template gets its values together with the restored ones.
