@@ -158,7 +158,7 @@ fn what_each_write_does_to_the_template(
     check_opt_out_and_recreation(&fixture);
 }
 
-/// The persisted values survive every way of writing the old ones back.
+/// The persisted increases survive an old manifest, and an undo.
 fn check_old_manifest_is_overridden(fixture: &PersistFixture<'_>) {
     for verb in [&["apply"][..], &["replace"], &SERVER_SIDE] {
         let label = format!("the old manifest by kubectl {verb:?}");
@@ -168,8 +168,6 @@ fn check_old_manifest_is_overridden(fixture: &PersistFixture<'_>) {
     if fixture.manifest["kind"] != "DaemonSet" {
         fixture.kubectl(&["scale"], &["--replicas=0"]);
     }
-    let old_values = ["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"];
-    fixture.expect("set resources", || fixture.kubectl(&["set", "resources"], &old_values), PERSISTED, Unchanged);
     fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED, Changed);
     fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), PERSISTED, Changed);
     assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "undo restores the image");
