@@ -377,7 +377,9 @@ async fn a_rollback_leaves_only_what_another_client_has_changed(
 
     shop.kapr("rollback deployment/web --yes").await.exits_with(code);
 
-    values.into_iter().for_each(|value| shop.assert_all_at("web", value));
+    for value in values {
+        shop.assert_all_at("web", value);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult 
     environment::spawn(signals::exit_demo_on_signal());
     match (args.scenario, args.scenario.script()) {
         (Scenario::Canary, Some(script)) => canary::run(&script, output).await,
-        (scenario, Some(script)) => run_script(scenario, &script, output).await,
+        (scenario, Some(script)) => Box::pin(run_script(scenario, &script, output)).await,
         (Scenario::Fleet, None) => fleet::run(output).await,
         (Scenario::Recommend, None) => recommend::run(output).await,
         // `Evict` is the only other scenario without a script.

@@ -244,7 +244,6 @@ impl Review {
         let (workload, record, standing) = (live.workload, live.record, live.standing());
         let pods = &live.pods.iter().copied().cloned().collect::<Vec<_>>();
         let branch = &written.defaulted();
-        let other_changes = other_changes(written, &workload.template);
         let workload = &WorkloadView { template: defaulted(&workload.template), ..workload.clone() };
         let facts = BranchFacts::new(branch, workload, pods, record, standing);
         if !written.has_changes() {
@@ -292,7 +291,7 @@ impl Review {
             unmeasured: facts.unmeasured_cuts(&changes),
             to_keep: changes.settings().filter(|one| kept.has(one) && !workload.template.has(one)).collect(),
             merged_early: changes.settings().filter(is_merged_early).collect(),
-            other_changes,
+            other_changes: other_changes(written, &live.workload.template),
             checkout: branch.checkout,
             pinned: branch.pinned.clone(),
             new_pods: Some(if workload.replicas == 0 { NewPods::AfterScaleUp } else { branch.new_pods }),

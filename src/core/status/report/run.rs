@@ -180,6 +180,16 @@ impl ReportInputs<'_> {
         };
         standing.timelines
     }
+
+    fn final_check(&self, now: jiff::Timestamp) -> FinalCheck {
+        match self.live {
+            LiveWorkload::Present { workload, pods } => {
+                FinalCheck::of(&WorkloadFacts::of(workload, pods.values(), self.record), now)
+            }
+            LiveWorkload::Gone => FinalCheck::WorkloadGone,
+            LiveWorkload::Unreadable(reason) => FinalCheck::Unknown { reason: reason.clone() },
+        }
+    }
 }
 
 impl RunReport {
@@ -218,13 +228,7 @@ impl RunReport {
         };
         let series = measurements_by_evaluator(&history_entry.summary.steps);
         let mut gaps = analysis_gaps(&history_entry, &series);
-        let final_check = detailed.map(|_| match inputs.live {
-            LiveWorkload::Present { workload, pods } => {
-                FinalCheck::of(&WorkloadFacts::of(workload, pods.values(), inputs.record), now)
-            }
-            LiveWorkload::Gone => FinalCheck::WorkloadGone,
-            LiveWorkload::Unreadable(reason) => FinalCheck::Unknown { reason: reason.clone() },
-        });
+        let final_check = detailed.map(|_| inputs.final_check(now));
         gaps.extend(pod_gaps(&pods, status, final_check.as_ref()));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
         let validated = detailed.filter(|_| status.has_succeeded());

@@ -64,7 +64,7 @@ impl Story {
             on_pods,
             by_hand: Vec::new(),
         };
-        story.release(cpu(1000));
+        story.release(&cpu(1000));
         for event in events.split_terminator(", ") {
             let (verb, number) = event.split_once(' ').unwrap_or((event, "0"));
             story.apply(verb, number.parse().unwrap());
@@ -78,11 +78,11 @@ impl Story {
             "days" => self.now += Duration::from_hours(24 * number),
             "run" | "review" | "branch" | "adopt" | "fail" | "fail-branch" | "abort" => self.run(verb, cpu(number)),
             "memory" => self.run("adopt", Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
-            "release" => self.release(cpu(number)),
-            "edit-memory" => self.release(Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
-            "limit" => self.release(Setting { slot: slot(ResourceKey::LimitsCpu), amount: number }),
-            "merge" => self.release(cpu(self.amount_at(self.now))),
-            "restart" => self.release(cpu(self.in_template())),
+            "release" => self.release(&cpu(number)),
+            "edit-memory" => self.release(&Setting { slot: slot(ResourceKey::RequestsMemory), amount: number }),
+            "limit" => self.release(&Setting { slot: slot(ResourceKey::LimitsCpu), amount: number }),
+            "merge" => self.release(&cpu(self.amount_at(self.now))),
+            "restart" => self.release(&cpu(self.in_template())),
             "resize" => {
                 self.by_hand.push(cpu(number));
                 self.resize(&cpu(number));
@@ -156,7 +156,7 @@ impl Story {
         self.on_pods.iter_mut().for_each(|values| values.set(setting.clone()));
     }
 
-    fn release(&mut self, setting: Setting) {
+    fn release(&mut self, setting: &Setting) {
         self.workload.template.set(setting.clone());
         let revisions = self.workload.revisions.get_or_insert_default();
         let number = revisions.len() as u64 + 1;
@@ -166,7 +166,7 @@ impl Story {
             first_released: None,
             template: self.workload.template.clone(),
         });
-        self.resize(&setting);
+        self.resize(setting);
     }
 
     /// As an adoption does, which edits the ReplicaSet.
