@@ -27,6 +27,8 @@ pub struct Account {
     last_canary: Option<Canary>,
     /// The canaries since git, the template and the pods last agreed, until a merge.
     change: Option<Change>,
+    /// The last canary that has changed the pods' memory limit has raised it, to at least that of the template.
+    pub has_raised_limit: bool,
 }
 
 /// Consecutive canaries, which a rollback undoes together.
@@ -106,6 +108,12 @@ impl Branch {
 
 impl Account {
     pub fn note_rollout(&mut self, run: &Run, before: &State, after: &State) {
+        let limit = |values: &Quantities| values[1].trim_end_matches("Mi").parse::<u64>().ok();
+        let [old, new] = [before, after].map(|state| state.pods.iter().filter_map(limit).min());
+        if new != old {
+            self.has_raised_limit = new > old && new >= limit(&after.template);
+        }
+
         if before.is_in_sync() {
             self.change = Some(Change { origin: before.git.clone(), validated_runs: BTreeSet::new() });
         }

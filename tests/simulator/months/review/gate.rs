@@ -147,7 +147,7 @@ impl Simulation {
             return;
         }
         // Such a raise is merged with a warning, because the old limit is worse.
-        if self.raises_limit_and_lowers_nothing(workload) {
+        if self.raises_limit_and_lowers_nothing(workload) || review.accounts[workload].has_raised_limit {
             return;
         }
         self.world.oom_kill(workload);
