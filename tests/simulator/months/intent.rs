@@ -114,8 +114,9 @@ impl Intent {
         }
         for (slot, quantity) in &run.values {
             // The team has gone back to what the pods had, even if git had reverted that meanwhile.
-            self.rejected
-                .retain(|(other, rejected)| other != slot || after.pods.iter().all(|pod| pod[*slot] != *rejected));
+            // Without pods, nothing shows which amount that is.
+            let is_gone = |rejected: &String| after.pods.iter().all(|pod| pod[*slot] != *rejected);
+            self.rejected.retain(|(other, rejected)| other != slot || (!after.pods.is_empty() && is_gone(rejected)));
             let earlier = run.wanted_before.get(slot);
             let was_restored = run.outcome == "RolledBack" && !run.is_from_adopt && earlier != Some(quantity);
             // A run that changed no pod has nothing to restore.
